@@ -10,7 +10,7 @@ use gabion_client::{
     Metadata, MetadataPage, Precondition,
 };
 use gabion_protocol::Feature;
-use gabion_protocol::limits::CHUNK_BYTES_DEFAULT;
+use gabion_protocol::limits::{CHUNK_BYTES_DEFAULT, PACKET_BYTES};
 use gabion_protocol::locks::LockScope;
 use gabion_protocol::messages::master::{Edit, EditAction, Mutated};
 use gabion_protocol::permissions::NewMode;
@@ -35,6 +35,10 @@ use crate::space::Space;
 use crate::times::Clock;
 use crate::whiteout;
 use crate::write_back::WriteBack;
+
+/// The range of [`Context::background_max`].
+const BACKGROUND_MIN: usize = 64;
+const BACKGROUND_MAX: usize = 4096;
 
 /// A change of one place, which is sent as one command.
 #[derive(Debug)]
@@ -107,17 +111,20 @@ pub(crate) struct Context {
     pub(crate) read_memory: Arc<Semaphore>,
     /// Most bytes of one flush.
     pub(crate) flush_bytes_max: u64,
+    /// The most requests that the kernel sends in the background, such as read-ahead. Each can take the memory of a packet.
+    pub(crate) background_max: u16,
 }
 
 impl Context {
     /// Connects to the cluster, for a new mount or the one that has `origin`. Fails if that is not possible, or the path to mount is not a directory.
     pub(crate) async fn connect(options: &MountOptions, origin: Option<&Origin>) -> Result<Self, Failure> {
         let directory = &options.directory;
-        // Half of the memory is for writes, a quarter for reads, and an eighth each for the writing client and the cache.
+        // Half of the memory is for writes, and an eighth is for the writing client. Reads and the caches share the rest.
         let eighth = options.memory_bytes / 8;
         let share = |eighths: u64| ((eighths * eighth) as usize).min(Semaphore::MAX_PERMITS);
-        let (recent_bytes, lease_bytes) = (share(2) / 8, share(1) / 3);
-        let capacity = cache::capacity(share(1) - lease_bytes);
+        let (recent_bytes, lease_bytes, table_bytes) = (share(1) / 3, share(2) / 3, share(2) / 3);
+        let read_bytes = share(3) - recent_bytes - lease_bytes - table_bytes;
+        let capacity = cache::capacity(table_bytes);
         let mut config = options.config.clone();
         config.memory_bytes_max = eighth;
         let wait = config.wait;
@@ -196,7 +203,8 @@ impl Context {
             space: Space::new(options.cache),
             write_memory: Arc::new(Semaphore::new(write_bytes)),
             write_memory_max: write_bytes,
-            read_memory: Arc::new(Semaphore::new(share(2) - recent_bytes)),
+            read_memory: Arc::new(Semaphore::new(read_bytes)),
+            background_max: (share(4) / PACKET_BYTES).clamp(BACKGROUND_MIN, BACKGROUND_MAX) as u16,
             flush_bytes_max: eighth.min(CHUNK_BYTES_DEFAULT),
             client,
         })

@@ -1,10 +1,12 @@
 //! The content of small files that this mount has just written or fetched ahead. Programs such as `pip` and `git` read each file
 //! back, and the kernel drops the pages of a file whose modification time has changed.
 //!
+//! With a disk cache, an entry also says where a file that has been read lies there. Reading it again then needs no query.
+//!
 //! An entry belongs to one generation of one inode. Its checksum must match too, because a restore of the masters reuses generations.
 
 use bytes::Bytes;
-use gabion_client::Metadata;
+use gabion_client::{CachedFile, Metadata};
 use gabion_protocol::checksum;
 use parking_lot::Mutex;
 
@@ -12,7 +14,7 @@ use crate::nodes::Node;
 use crate::weighted_lru::WeightedLru;
 
 /// Bytes of memory that an entry takes besides its content.
-const ENTRY_BYTES: usize = 128;
+const ENTRY_BYTES: usize = 160;
 
 /// Identifies the content of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,9 +32,25 @@ impl Version {
     }
 }
 
+/// Where the content of a file can be found without a query.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Content {
+    pub(crate) in_memory: Option<Bytes>,
+    pub(crate) on_disk: Option<CachedFile>,
+    /// Whether the last read has not found it on the disk. The file is then opened and fetched ahead like any other.
+    has_missed: bool,
+}
+
+impl Content {
+    /// Returns whether a read will probably need no query.
+    pub(crate) fn is_at_hand(&self) -> bool {
+        self.in_memory.is_some() || (self.on_disk.is_some() && !self.has_missed)
+    }
+}
+
 /// The version and the content of each file.
 #[derive(Debug)]
-pub(crate) struct RecentContent(Mutex<WeightedLru<(Version, Bytes)>>);
+pub(crate) struct RecentContent(Mutex<WeightedLru<(Version, Content)>>);
 
 impl RecentContent {
     pub(crate) fn new(bytes_max: usize) -> Self {
@@ -42,24 +60,47 @@ impl RecentContent {
     /// Keeps `content` if the masters' answer proves that it is the whole `file`.
     pub(crate) fn keep(&self, node: Node, file: &Metadata, content: Bytes) {
         if (file.entry.length, file.entry.known_crc()) == (content.len() as u64, Some(checksum::crc(&content))) {
-            let bytes = content.len() + ENTRY_BYTES;
-            self.0.lock().put(node, (Version::of(file), content), bytes);
+            self.update(node, Version::of(file), |kept| kept.in_memory = Some(content));
         }
+    }
+
+    /// Records where the disk cache keeps `file`, if it does.
+    pub(crate) fn keep_on_disk(&self, node: Node, file: &Metadata, place: Option<CachedFile>) {
+        if place.is_some() {
+            self.update(node, Version::of(file), |kept| kept.on_disk = place);
+        }
+    }
+
+    /// Records whether a read has found `version` of `node` in the disk cache.
+    pub(crate) fn looked_on_disk(&self, node: Node, version: Version, is_found: bool) {
+        self.update(node, version, |kept| kept.has_missed = !is_found);
+    }
+
+    /// Applies `change` to the entry for `version` of `node`, and drops that of any other version.
+    fn update<T>(&self, node: Node, version: Version, change: impl FnOnce(&mut Content) -> T) -> T {
+        let files = &mut *self.0.lock();
+        let kept = files.remove(node).filter(|(kept, _)| *kept == version);
+        let mut content = kept.map(|(_, content)| content).unwrap_or_default();
+        let result = change(&mut content);
+        if content.in_memory.is_some() || content.on_disk.is_some() {
+            let bytes = ENTRY_BYTES + content.in_memory.as_ref().map_or(0, Bytes::len);
+            files.put(node, (version, content), bytes);
+        }
+        result
     }
 
     /// Returns whether the content of some generation of `node` is here.
     pub(crate) fn contains(&self, node: Node) -> bool {
-        self.0.lock().get(node).is_some()
+        self.0.lock().get(node).is_some_and(|(_, content)| content.is_at_hand())
     }
 
     /// Returns the content of `node` at `version`, for a read that ends at the offset `end`. After a read that reaches the end of
-    /// the file the kernel has its pages, so the entry is dropped.
-    pub(crate) fn read(&self, node: Node, version: Version, end: u64) -> Option<Bytes> {
-        let files = &mut *self.0.lock();
-        let (kept, content) = files.get(node)?.clone();
-        if kept != version || end >= content.len() as u64 {
-            files.remove(node);
-        }
-        (kept == version).then_some(content)
+    /// the file the kernel has its pages, so the copy in memory is dropped.
+    pub(crate) fn read(&self, node: Node, version: Version, end: u64) -> Content {
+        self.update(node, version, |kept| {
+            let content = kept.clone();
+            kept.in_memory.take_if(|bytes| end >= bytes.len() as u64);
+            content
+        })
     }
 }

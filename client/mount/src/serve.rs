@@ -135,6 +135,12 @@ impl Connected {
             runtime.block_on(Context::connect(&options, origin))?,
         )));
         options.read_only = filesystem.context.is_read_only;
+        // A successor must not touch the path, which may lead through the mount that it is about to serve.
+        if let Some(cache) = filesystem.context.client.disk_cache().filter(|_| origin.is_none())
+            && let Err(error) = runtime.block_on(cache.check())
+        {
+            gabion_protocol::output::note(format_args!("warning: {error}"));
+        }
         runtime.spawn(Arc::clone(&filesystem).sweep());
         runtime.spawn(Arc::clone(&filesystem).refresh_memory_maps());
         runtime.block_on(filesystem.context.channel.subscribe());

@@ -36,7 +36,9 @@ impl<V> WeightedLru<V> {
         }
     }
 
-    pub(crate) fn remove(&mut self, node: Node) {
-        self.weight -= self.entries.pop(&node).map_or(0, |(_, weight)| weight);
+    pub(crate) fn remove(&mut self, node: Node) -> Option<V> {
+        let (value, weight) = self.entries.pop(&node)?;
+        self.weight -= weight;
+        Some(value)
     }
 }

@@ -75,6 +75,8 @@ driver:
   kubeletDirectory: /var/lib/kubelet
   # How long pods wait for the node service to resume their volumes before those fail.
   keepFor: 1h
+  # With a `hostPath`, each node keeps the data that its pods read in that directory.
+  diskCache: {hostPath: "", size: 100GiB}
   # Before you change `reclaimPolicy` or `parameters`, delete the StorageClass.
   storageClass:
     reclaimPolicy: Delete

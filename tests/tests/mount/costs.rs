@@ -1,8 +1,11 @@
 //! How many requests common programs cause, counted by the servers' metrics. The caches never expire here, so that the counts do
 //! not depend on the speed of the machine.
 
-use gabion_tests::Cluster;
+use std::path::Path;
+
 use gabion_tests::mount::Mount;
+use gabion_tests::{Cluster, DEADLINE, until};
+use tempfile::TempDir;
 
 use crate::operations::monitoring::http::metrics;
 
@@ -182,4 +185,89 @@ fn what_saves_a_request_hides_no_change() {
     // A name that a listing lacks appears as soon as it is created.
     let cold = Mount::start(&cluster, &["--cache", "1h"]);
     cold.run("stat a b c d > /dev/null; gabion touch /f; stat f > /dev/null; gabion rm /e; fails 'No such' cat e");
+}
+
+/// Drops the kernel's pages of all files.
+const DROP_PAGES: &str = "find . -type f -exec dd if={} iflag=nocache count=0 status=none \\;";
+
+fn mount_with_disk_cache(cluster: &Cluster, key: &Path, cache: &TempDir) -> Mount {
+    let (gabion, cache) = (
+        cluster.gabion().env("GABION_KEY_FILE", key),
+        cache.path().to_str().unwrap(),
+    );
+    let options = [
+        "--cache",
+        "1h",
+        "--disk-cache",
+        cache,
+        "--disk-cache-size",
+        "64MiB",
+        "--read-only",
+        "/tree",
+    ];
+    Mount::start_with(cluster, gabion, &options)
+}
+
+#[test]
+fn with_a_disk_cache_a_later_epoch_needs_no_server_but_sees_changes_and_withdrawals() {
+    needs!();
+    let (cluster, writer) = start();
+    writer.run(&format!("{TREE}; cp -r $L/tree ."));
+    let (key, cache) = (
+        cluster.issue("client", "ann", "ann.key"),
+        TempDir::new_in("/dev/shm").unwrap(),
+    );
+    let change = |verb| {
+        cluster
+            .operator()
+            .args(["admin", "key", verb, "ann", "/tree", "--apply"])
+    };
+    change("grant").arg("--read").run().ok();
+    let reader = mount_with_disk_cache(&cluster, &key, &cache);
+    reader.run(TREE);
+    let epoch = format!("{DROP_PAGES}; find . -type f | shuf | while read f; do cmp $f $L/tree/$f; done");
+    assert!(costs(&cluster, &reader, &epoch).queries >= 1.0);
+    until("the files are cached", DEADLINE, || {
+        let status = cluster
+            .gabion()
+            .env("GABION_DISK_CACHE", cache.path())
+            .env("GABION_DISK_CACHE_SIZE", "64MiB");
+        let status = status
+            .args(["cache", "status", "-o", "json", "/tree"])
+            .run()
+            .ok()
+            .json();
+        (status["cached_bytes"] == status["file_bytes"]).then_some(())
+    });
+    // Each `find` takes two queries, and a lease can lapse on a busy machine.
+    let later = costs(&cluster, &reader, &epoch);
+    assert!(later.queries <= 0.5 && later.reads == 0.0);
+
+    writer.run("echo -n x | dd of=tree/1/10 conv=notrunc; echo more >> tree/2/10; mv tree/3/11 tree/3/10");
+    reader.run(&format!(
+        "{DROP_PAGES}; [ $(head -c 1 1/10) = x ]; [ $(tail -n 1 2/10) = more ]; cmp 3/10 $L/tree/3/11"
+    ));
+    change("withdraw").run().ok();
+    reader.run("if cat 4/10; then false; fi");
+}
+
+#[test]
+fn with_a_disk_cache_an_append_costs_only_its_own_bytes() {
+    needs!();
+    let (cluster, writer) = start();
+    writer.run("mkdir tree; head -c 16M /dev/urandom > $L/f; gabion upload $L/f /tree/f");
+    let (key, cache) = (
+        cluster.issue("operator", "op", "op.key"),
+        TempDir::new_in("/dev/shm").unwrap(),
+    );
+    let reader = mount_with_disk_cache(&cluster, &key, &cache);
+    let reread = format!("{DROP_PAGES}; cat f > /dev/null");
+    until("the file is cached", DEADLINE, || {
+        (costs(&cluster, &reader, &reread).reads == 0.0).then_some(())
+    });
+    let sent = || metrics(&cluster, "c1")["gabion_chunkserver_read_bytes_total{purpose=\"client\"}"];
+    let before = sent();
+    writer.run("echo x >> tree/f");
+    reader.run("[ $(cat f | wc -c) = 16777218 ]");
+    assert!((2.0..=8.0).contains(&(sent() - before)), "{}", sent() - before);
 }

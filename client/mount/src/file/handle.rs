@@ -163,7 +163,7 @@ impl Handle {
     async fn read_stored(&self, range: &Range<u64>) -> Result<Bytes> {
         // With `O_DIRECT`, a program asks for the bytes that the cluster has.
         if !self.flags.contains(OFlag::O_DIRECT)
-            && let Some(bytes) = self.file.recent_content(range)
+            && let Some(bytes) = self.file.read_recent(range).await
         {
             return Ok(bytes);
         }

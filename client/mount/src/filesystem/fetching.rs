@@ -59,6 +59,7 @@ async fn fetch(context: &Context, file: Ino) -> Option<()> {
         let content = reader.read_at(0, found.entry.length).await.ok()?;
         // The copy frees the larger buffer in which the bytes have arrived.
         context.recent_content.keep(node, &found, content.to_vec().into());
+        context.recent_content.keep_on_disk(node, &found, reader.as_cached());
     }
     Some(())
 }

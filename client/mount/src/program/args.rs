@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Parser;
 use gabion_client::terminal::Failure;
-use gabion_client::{Config, FsPath, Settings};
+use gabion_client::{Config, DiskCacheConfig, FsPath, Settings};
 use gabion_protocol::config::{Size, Span};
 
 use super::own_files::OwnFiles;
@@ -52,6 +52,12 @@ pub(crate) struct Arguments {
     /// Memory limit for buffered writes and read-ahead
     #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = memory)]
     memory: u64,
+    /// Keep the data that programs read in this local directory [env: GABION_DISK_CACHE]
+    #[arg(long, value_name = "DIR", requires = "disk_cache_size")]
+    disk_cache: Option<PathBuf>,
+    /// Size limit for --disk-cache [env: GABION_DISK_CACHE_SIZE]
+    #[arg(long, value_name = "SIZE", requires = "disk_cache")]
+    disk_cache_size: Option<Size>,
     /// Delete files permanently instead of moving them to the trash
     #[arg(long)]
     now: bool,
@@ -178,7 +184,13 @@ impl Arguments {
             key_file: self.key_file.clone(),
             wait: self.wait.map(|wait| wait.0).or_else(|| is_unset.then_some(WAIT)),
         };
-        Ok(Config::with_checked_files(settings, |file| files.check_readable(file))?.with_tls(self.tls))
+        let mut config = Config::with_checked_files(settings, |file| files.check_readable(file))?.with_tls(self.tls);
+        if let Some(directory) = self.disk_cache.clone() {
+            let checked = DiskCacheConfig::checked(directory, self.disk_cache_size.map(|size| size.0));
+            let help = "use options such as `--disk-cache /nvme/cache --disk-cache-size 100GiB`";
+            config.disk_cache = checked.map_err(|why| Failure::usage(format!("cannot mount: {why}"), help))?;
+        }
+        Ok(config)
     }
 }
 

@@ -97,6 +97,7 @@ pub(crate) fn translate(words: &[OsString]) -> Result<Option<Vec<OsString>>, Fai
             ("key-file" | "wait" | "tls" | "cache" | "memory" | "uid" | "gid" | "log" | "keeper", _) => {
                 format!("--{flag}={value}")
             }
+            ("disk-cache" | "disk-cache-size", _) => format!("--{flag}={value}"),
             _ if is_remount && KERNEL_OPTIONS.contains(&name) => continue,
             _ if call.sloppy || IGNORED.contains(&name) || name.starts_with("x-") => continue,
             _ => {

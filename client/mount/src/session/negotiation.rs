@@ -39,7 +39,9 @@ pub(super) fn negotiate(config: &mut KernelConfig, context: &Context, allows_idm
         io::Error::other(format!("the kernel does not support the FUSE capabilities {missing:?}"))
     })?;
     config.set_max_write(WRITE_BYTES_MAX).expect("16 MiB are allowed");
-    config.set_max_background(64).expect("any number but 0 is allowed");
+    config
+        .set_max_background(context.background_max)
+        .expect("any number but 0 is allowed");
     config
         .set_time_granularity(Duration::from_nanos(1))
         .expect("a power of ten is allowed");

@@ -1,5 +1,6 @@
 {{- if .Values.driver.enabled }}
 {{- $driver := .Values.driver }}
+{{- $cache := $driver.diskCache | default dict }}
 {{- $kubelet := clean $driver.kubeletDirectory }}
 {{- $plugin := printf "%s/plugins/%s" $kubelet $driver.name }}
 {{- /* /run is in memory, so the volumes' keys reach no disk, and their records end with the mounts at a reboot. */}}
@@ -39,15 +40,25 @@ spec:
             - {name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: GABION_MASTERS, value: {{ include "gabion.masters" . | quote }}}
             - {name: GABION_TLS, value: require}
+            {{- if $cache.hostPath }}
+            - {name: GABION_DISK_CACHE, value: /var/cache/gabion}
+            - {name: GABION_DISK_CACHE_SIZE, value: {{ $cache.size | quote }}}
+            {{- end }}
           securityContext: {privileged: true, runAsUser: 0, runAsGroup: 0}
           readinessProbe: {exec: {command: [test, -e, /run/ready]}, timeoutSeconds: 10}
           resources: {{ toJson $driver.node.resources }}
           volumeMounts:
             - {name: kubelet, mountPath: {{ $kubelet }}, mountPropagation: Bidirectional}
             - {name: state, mountPath: /run/gabion}
+            {{- if $cache.hostPath }}
+            - {name: cache, mountPath: /var/cache/gabion}
+            {{- end }}
       volumes:
         - {name: kubelet, hostPath: {path: {{ $kubelet }}, type: Directory}}
         - {{ $state }}
+        {{- if $cache.hostPath }}
+        - {name: cache, hostPath: {path: {{ $cache.hostPath | quote }}, type: DirectoryOrCreate}}
+        {{- end }}
 ---
 apiVersion: apps/v1
 kind: DaemonSet

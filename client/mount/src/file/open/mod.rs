@@ -288,6 +288,8 @@ impl OpenFile {
 
     /// Takes the answer to a query that was sent at `asked`, unless something newer is known. Returns the `reader` that came with it.
     pub(crate) fn learn(&self, found: Metadata, asked: Instant, reader: Option<FileReader>) -> Option<Arc<Reader>> {
+        let on_disk = reader.as_ref().and_then(FileReader::as_cached);
+        self.context.recent_content.keep_on_disk(self.node, &found, on_disk);
         let (found, state) = (Arc::new(found), &mut *self.state());
         state.anchor = reader.clone().or_else(|| state.anchor.take());
         let reader = reader.map(|reader| Arc::new(Reader::new(reader)));

@@ -14,7 +14,7 @@ use crate::errors::{Errno, Result, by_inode};
 use crate::file::batch::Batch;
 use crate::file::read_turns::ReaderId;
 use crate::file::reader::Reader;
-use crate::recent_content::Version;
+use crate::recent_content::{Content, Version};
 
 impl OpenFile {
     /// Returns the edits of `range` that are not sent yet, once all its other edits are stored. Fails if they cannot be.
@@ -59,17 +59,32 @@ impl OpenFile {
         Ok(())
     }
 
-    /// Returns the stored bytes of `range` if this mount has written or fetched them recently, and the file has not changed since.
-    pub(in crate::file) fn recent_content(&self, range: &Range<u64>) -> Option<Bytes> {
+    /// Returns the stored bytes of `range` if this mount has written or fetched them before, and the file has not changed since.
+    pub(in crate::file) async fn read_recent(&self, range: &Range<u64>) -> Option<Bytes> {
+        let (version, content) = self.recent_content(range.end)?;
+        let Some(bytes) = content.in_memory else {
+            let read = self.context.client.read_cached(content.on_disk?, range.clone()).await;
+            // The first read of a file always misses, but that file has been located already.
+            if read.is_some() || self.state().reader.is_none() {
+                self.context
+                    .recent_content
+                    .looked_on_disk(self.node, version, read.is_some());
+            }
+            return read;
+        };
+        let within = |offset: u64| offset.min(bytes.len() as u64) as usize;
+        Some(bytes.slice(within(range.start)..within(range.end)))
+    }
+
+    /// Returns the current version and where its content is, for a read that stops at `end`.
+    fn recent_content(&self, end: u64) -> Option<(Version, Content)> {
         let version = {
             let view = &self.state().view;
             // After an append, the view does not know the generation until it has asked.
             (!view.answer().is_gone() && self.context.cache.is_valid(view.answer().asked()))
                 .then(|| Version::of(view.known()))?
         };
-        let content = self.context.recent_content.read(self.node, version, range.end)?;
-        let within = |offset: u64| offset.min(content.len() as u64) as usize;
-        Some(content.slice(within(range.start)..within(range.end)))
+        Some((version, self.context.recent_content.read(self.node, version, end)))
     }
 
     /// Returns a reader that has all edits that are stored.
@@ -105,8 +120,10 @@ impl OpenFile {
             self.context
                 .write_back_says(|write_back| write_back.is_pending(self.place.base))
         };
-        let is_at_hand =
-            || self.recent_content(&(0..0)).is_some() || self.context.files_ahead.fetch_of(self.place.base).is_some();
+        let is_at_hand = || {
+            self.recent_content(0).is_some_and(|(_, content)| content.is_at_hand())
+                || self.context.files_ahead.fetch_of(self.place.base).is_some()
+        };
         if is_needed
             && !self.is_in_snapshot()
             && !is_at_hand()

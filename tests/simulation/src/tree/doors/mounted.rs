@@ -1,10 +1,14 @@
 //! Makes calls through a mount, as a shell and the usual commands do.
 
+use std::path::Path;
+
+use gabion_client::DiskCacheConfig;
 use rustix::fs::{OFlags, RenameFlags};
 use rustix::io::{Errno, Result};
 
 use crate::known::Facts;
 use crate::mount::{File, Mount, Process};
+use crate::run::ROOT;
 use crate::tree::model::call::{Action, Call, DIRECTORY_MODE, FILE_MODE};
 use crate::tree::model::exceptions;
 use crate::tree::model::image::{Image, SUPERUSER, is_listing};
@@ -31,7 +35,11 @@ pub(crate) struct Mounted {
 
 impl Mounted {
     pub(super) async fn start(name: &str, directory: &str, top: &'static str, has_write_back: bool) -> Self {
+        // Only one mount has a disk cache, so that the other one still reads from the chunkservers. It outlasts the mount's crashes.
+        let cache =
+            (!top.is_empty()).then(|| DiskCacheConfig::new(Path::new(ROOT).join(format!("{name}-cache")), 1 << 30));
         let mount = Mount::start(name, directory, move |options| {
+            options.config.disk_cache.clone_from(&cache);
             options.write_back = has_write_back;
             options.config.wait = WAIT;
         });
