@@ -116,7 +116,11 @@ fn use_setting(kind: Kind, head: &Parts, body: &[u8]) -> S3Result {
     let question = Question {
         signer: None,
         action: Action::GetObject,
+        bucket: BUCKET,
         target: Target::Object(head.uri.path()),
+        version: None,
+        head: &crate::access::policy::Head::of("PutObject", &head.uri, &head.headers),
+        now_ms: 0,
         client: Peer::default(),
         retention: crate::access::policy::RetentionDays::Absent,
     };

@@ -12,6 +12,7 @@ mod faults;
 mod forms;
 mod headers;
 mod https;
+mod key_policies;
 mod keys;
 mod lifecycle;
 mod listing;

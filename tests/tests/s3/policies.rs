@@ -90,7 +90,7 @@ fn a_named_key_gets_only_what_the_policy_grants() {
         delete_many(&s3, &["ann/k", "bob/k"]).key(ann).ok().one("Code"),
         "AccessDenied"
     );
-    assert_eq!(s3.request("GET", "/").key(ann).ok().all("Name"), [""; 0]);
+    assert_eq!(s3.request("GET", "/").key(ann).ok().all("Name"), ["data"]);
     for request in [
         s3.request("GET", "/data/bob/k").key(ann),
         // She may not list the bucket, so she does not learn that a key is missing.

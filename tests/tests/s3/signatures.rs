@@ -105,7 +105,7 @@ fn the_name_and_the_secret_of_a_key_can_be_chosen() {
     add().ok();
     fs::write(file, "another-secret").unwrap();
     assert_ne!(add().code(), 0);
-    for invalid in ["short", "with'a'quote", "two\nlines of text"] {
+    for invalid in ["short", "two\nlines of text"] {
         fs::write(file, invalid).unwrap();
         add().fails(2, &["8 to 128"]);
     }

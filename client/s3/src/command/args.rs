@@ -139,7 +139,7 @@ impl Common {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Create, list, show and revoke S3 access keys
+    /// Create, import, list, change and revoke S3 access keys
     Keys(Keys),
 }
 
@@ -162,7 +162,9 @@ Examples:
   # Create a key that can only read one bucket
   gabion serve s3 keys add reports --bucket sales --read-only
   # Create a key with a secret of your choice
-  gabion serve s3 keys add ci --secret-file ci.secret")]
+  gabion serve s3 keys add ci --secret-file ci.secret
+  # Create a key with a policy of its own and an expiry date
+  gabion serve s3 keys add intern --policy intern.json --expires 2030-09-01")]
     Add {
         /// Name of the key, which is also its access key ID
         #[arg(value_parser = key_name)]
@@ -176,11 +178,50 @@ Examples:
         /// Allow only what bucket policies grant to this key
         #[arg(long, conflicts_with = "bucket")]
         policy_only: bool,
+        /// JSON file with an IAM policy that says what the key may do, in any bucket
+        #[arg(long, value_name = "FILE", conflicts_with = "bucket")]
+        policy: Option<PathBuf>,
+        /// Refuse the key from this date or time on; it is in UTC unless it has an offset
+        #[arg(long, value_name = "TIME", value_parser = expiry)]
+        expires: Option<Expiry>,
         /// File with the secret key, which has 8 to 128 characters [default: a random secret]
         #[arg(long, value_name = "FILE")]
         secret_file: Option<PathBuf>,
         #[command(flatten)]
         print: Print,
+    },
+    /// Replace the policy or the expiry date of an access key
+    #[command(after_help = "\
+Examples:
+  # Replace a key's policy, and let the key last indefinitely
+  gabion serve s3 keys change intern --policy staff.json --expires never")]
+    Change {
+        /// Name of the key
+        #[arg(value_parser = key_name)]
+        name: String,
+        /// JSON file with an IAM policy, which also replaces the key's limit to one bucket
+        #[arg(long, value_name = "FILE", required_unless_present = "expires")]
+        policy: Option<PathBuf>,
+        /// Refuse the key from this date or time on, or never
+        #[arg(long, value_name = "TIME", value_parser = expiry)]
+        expires: Option<Expiry>,
+    },
+    /// Create access keys for the users and service accounts of MinIO, with their secrets and policies
+    #[command(after_help = "\
+Examples:
+  # Show what would be imported from the archive of `mc admin cluster iam export`
+  gabion serve s3 keys import minio-iam-info.zip
+  # Import it
+  gabion serve s3 keys import minio-iam-info.zip --apply")]
+    Import {
+        /// The exported archive
+        archive: PathBuf,
+        /// Name of MinIO's root user, whose service accounts get full access
+        #[arg(long, value_name = "NAME")]
+        root_user: Option<String>,
+        /// Store the keys instead of only showing them
+        #[arg(long)]
+        apply: bool,
     },
     /// List the access keys, without their secrets
     #[command(alias = "ls")]
@@ -236,12 +277,20 @@ fn is_made_of(text: &str, punctuation: &str) -> bool {
 }
 
 fn key_name(text: &str) -> Result<String, &'static str> {
-    let is_valid = (1..=128).contains(&text.len()) && is_made_of(text, "-_");
-    accept(
-        text,
-        is_valid,
-        "the name must consist of 1 to 128 letters, digits, hyphens or underscores",
-    )
+    keys::check_name(text).map(|()| text.to_owned())
+}
+
+/// The time at which a key expires, in milliseconds since 1970; `None` if it never does.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Expiry(pub(crate) Option<i64>);
+
+fn expiry(text: &str) -> Result<Expiry, &'static str> {
+    if text.trim().eq_ignore_ascii_case("never") {
+        return Ok(Expiry(None));
+    }
+    let time = crate::documents::json_input::time(text.trim());
+    let time = time.ok_or("expected a date such as 2030-09-01, a time such as 2030-09-01T12:00:00+02:00, or never")?;
+    Ok(Expiry(Some(time.as_millisecond())))
 }
 
 /// Accepts only what needs no escaping in responses and in the settings that are printed.

@@ -1,18 +1,27 @@
 //! `gabion serve s3 keys`, and the settings that are printed for clients.
 
 use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Read as _;
+use std::path::Path;
 
 use gabion_client::Client;
 use gabion_client::terminal::text::printable;
 use gabion_client::terminal::{Column, Failure, Format, Output, Table};
 use gabion_protocol::output::note;
+use gabion_protocol::process::wall_ms;
 use serde_json::{Value, json};
 
-use crate::access::keys::{AccessKey, KeyStore};
+use crate::access::keys::{AccessKey, KeyStore, OwnPolicy};
 use crate::command::args::{Common, Keys, KeysVerb, Print};
-use crate::command::secrets;
+use crate::command::{import, secrets};
+use crate::documents::json_input;
+use crate::objects::attributes::xml_time;
 use crate::store;
 use crate::store::cached::CACHE_TIME;
+
+/// Far more than a policy that fits needs. The limit ends the reading of a wrong file.
+const POLICY_FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Carries out `command` and prints its result.
 pub(crate) async fn run(common: &Common, command: Keys) -> Result<(), Failure> {
@@ -45,19 +54,43 @@ pub(crate) async fn run(common: &Common, command: Keys) -> Result<(), Failure> {
             bucket,
             read_only,
             policy_only,
+            policy,
+            expires,
             secret_file,
             print,
         } => {
             let key = AccessKey {
                 bucket,
                 is_read_only: read_only,
-                is_policy_only: policy_only,
+                is_policy_only: policy_only || policy.is_some(),
+                policy: policy.as_deref().map(read_policy).transpose()?,
+                expires_ms: expires.and_then(|expiry| expiry.0),
                 ..AccessKey::new(&name, secret_file.as_deref().map(secrets::from_file).transpose()?)?
             };
             keys.add(&key).await?;
             show(&name, &key, &print)?;
         }
         KeysVerb::Show { name, print } => show(&name, &keys.find(&name).await?, &print)?,
+        KeysVerb::Change { name, policy, expires } => {
+            let key = keys.find(&name).await?;
+            let mut changed = key.clone();
+            if let Some(policy) = policy.as_deref().map(read_policy).transpose()? {
+                (changed.policy, changed.boundary, changed.bucket, changed.is_policy_only) =
+                    (Some(policy), None, None, true);
+            }
+            changed.expires_ms = expires.map_or(key.expires_ms, |expiry| expiry.0);
+            keys.replace(&key, &changed).await?;
+            tokio::time::sleep(CACHE_TIME).await;
+            match command.json {
+                true => output.object(Format::Json, &describe(&name, &changed))?,
+                false => note(format_args!("changed the access key {name}")),
+            }
+        }
+        KeysVerb::Import {
+            archive,
+            root_user,
+            apply,
+        } => import::run(&keys, (&archive, root_user), apply, command.json, &mut output).await?,
         KeysVerb::List if command.json => {
             let all = Vec::from_iter(list(&keys).await?.iter().map(|(name, key)| describe(name, key)));
             output.object(Format::Json, &json!({ "keys": all }))?;
@@ -66,8 +99,13 @@ pub(crate) async fn run(common: &Common, command: Keys) -> Result<(), Failure> {
             let mut table = Table::new(&["NAME", "BUCKET", "ACCESS"].map(Column::Words));
             for (name, key) in list(&keys).await? {
                 let access = if key.is_read_only { "read-only" } else { "read-write" };
+                let access = match key.expires_ms.map(xml_time) {
+                    Some(time) if key.has_expired(wall_ms()) => format!("expired at {time}"),
+                    Some(time) => format!("{access} until {time}"),
+                    None => access.to_owned(),
+                };
                 let buckets = if key.is_policy_only { "(by policy)" } else { "(all)" };
-                let cells = [&name, key.bucket.as_deref().unwrap_or(buckets), access];
+                let cells = [&name, key.bucket.as_deref().unwrap_or(buckets), &access];
                 table.row(cells.map(|cell| printable(cell).into_owned()));
             }
             output.table(&table)?;
@@ -83,6 +121,19 @@ pub(crate) async fn run(common: &Common, command: Keys) -> Result<(), Failure> {
         }
     }
     output.flush()
+}
+
+/// Returns the policy in the file `path`.
+fn read_policy(path: &Path) -> Result<OwnPolicy, Failure> {
+    let mut bytes = Vec::new();
+    File::open(path)
+        .and_then(|file| file.take(POLICY_FILE_BYTES_MAX).read_to_end(&mut bytes))
+        .map_err(|error| Failure::local("read", path.display(), &error))?;
+    let policy = json_input::decode(&bytes).and_then(|text| OwnPolicy::new(&text));
+    policy.map_err(|why| {
+        let help = "use only the elements that the manual lists for policies, and no Principal";
+        Failure::usage(format!("the policy in {} is refused: {why}", path.display()), help)
+    })
 }
 
 /// Returns all keys, and reports the files that look like keys but are void.
@@ -102,7 +153,22 @@ fn describe(name: &str, key: &AccessKey) -> Value {
     if key.is_policy_only {
         object["policy_only"] = true.into();
     }
+    let optional = [
+        ("policy", key.policy.as_ref().map(OwnPolicy::to_json)),
+        ("boundary", key.boundary.as_ref().map(OwnPolicy::to_json)),
+        ("expires", key.expires_ms.map(|ms| xml_time(ms).into())),
+    ];
+    for (field, value) in optional {
+        if let Some(value) = value {
+            object[field] = value;
+        }
+    }
     object
+}
+
+/// Escapes `text` for a shell, which reads it between single quotes.
+fn in_single_quotes(text: &str) -> String {
+    text.replace('\'', r"'\''")
 }
 
 /// What an S3 client must be told.
@@ -122,8 +188,7 @@ impl ClientSettings<'_> {
             name,
             secret,
         } = self;
-        // It was read from the cluster, and the result is given to `eval`.
-        let secret = secret.replace('\'', r"'\''");
+        let secret = in_single_quotes(secret);
         format!(
             "export AWS_ENDPOINT_URL='{endpoint}' AWS_REGION={region} AWS_DEFAULT_REGION={region}
 export AWS_ACCESS_KEY_ID={name} AWS_SECRET_ACCESS_KEY='{secret}'"
@@ -138,7 +203,7 @@ export AWS_ACCESS_KEY_ID={name} AWS_SECRET_ACCESS_KEY='{secret}'"
             name,
             secret,
         } = self;
-        let variables = self.variables();
+        let (variables, for_shell, for_python) = (self.variables(), in_single_quotes(secret), Value::from(*secret));
         format!(
             r#"Access key:  {name}
 Secret key:  {secret}
@@ -149,13 +214,13 @@ aws --endpoint-url "$AWS_ENDPOINT_URL" s3 ls
 
 # rclone
 rclone config create gabion s3 provider=Other endpoint='{endpoint}' region={region} \
-    access_key_id={name} secret_access_key='{secret}' list_url_encode=true
+    access_key_id={name} secret_access_key='{for_shell}' list_url_encode=true
 rclone lsd gabion:
 
 # boto3
 import boto3, botocore.config
 s3 = boto3.client("s3", endpoint_url="{endpoint}", region_name="{region}",
-    aws_access_key_id="{name}", aws_secret_access_key="{secret}",
+    aws_access_key_id="{name}", aws_secret_access_key={for_python},
     config=botocore.config.Config(signature_version="s3v4"))"#
         )
     }

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use gabion_client::terminal::Failure;
 
+use crate::access::keys;
 use crate::documents::json_input;
 
 /// The environment variables that choose the key of a gateway's first start.
@@ -36,15 +37,13 @@ pub(crate) fn from_environment() -> Result<Option<String>, Failure> {
         .transpose()
 }
 
-/// Accepts only what needs no escaping between quotes, because the settings that are printed for clients contain it.
 fn check(text: &str, source: &str) -> Result<String, Failure> {
     let secret = text.trim_ascii();
-    let is_allowed = |byte: u8| byte.is_ascii_graphic() && !b"\"'\\".contains(&byte);
-    match (8..=128).contains(&secret.len()) && secret.bytes().all(is_allowed) {
+    match keys::is_valid_secret(secret) {
         true => Ok(secret.to_owned()),
         false => Err(Failure::usage(
             format!("the secret key in {source} is not valid"),
-            "use 8 to 128 ASCII characters on one line, without spaces, quotes or backslashes",
+            "use 8 to 128 characters on one line",
         )),
     }
 }

@@ -1,4 +1,4 @@
-//! Reads the JSON documents of requests: bucket policies, and the policies of forms.
+//! Reads the JSON documents of policies, including those of forms.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -20,6 +20,12 @@ pub(crate) fn parse(text: &str) -> Result<Value, String> {
     serde_json::from_str::<UniqueNames>(text)
         .and_then(|_| serde_json::from_str(text))
         .map_err(|error| format!("it is not valid JSON: {error}"))
+}
+
+/// Returns the time in `text`, which is a date or a time in ISO 8601. Without an offset, it is in UTC.
+pub(crate) fn time(text: &str) -> Option<jiff::Timestamp> {
+    let in_utc = || jiff::tz::Offset::UTC.to_timestamp(text.parse().ok()?).ok();
+    text.parse().ok().or_else(in_utc)
 }
 
 /// Rewrites the policy of a form as standard JSON. Amazon's reference gives these policies the escapes `\$` and `\v`, and its

@@ -111,6 +111,7 @@ fn is_header(field: &str) -> bool {
             field,
             "content-md5" | ENCRYPTION | locks::MODE | locks::UNTIL | locks::LEGAL_HOLD | "x-amz-tagging"
         )
+        || field == "x-amz-storage-class"
         || field.starts_with(USER_HEADER_PREFIX)
         || field.starts_with("x-amz-checksum-")
 }

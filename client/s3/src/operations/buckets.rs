@@ -4,8 +4,8 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use futures_util::TryStreamExt as _;
-use gabion_client::{AttributeChange, AttributeFilter, DirOptions, KeyQuery};
-use gabion_protocol::access::s3::CREATED;
+use gabion_client::{AttributeChange, AttributeFilter, DirOptions, KeyQuery, Metadata};
+use gabion_protocol::access::s3::{CREATED, POLICY};
 use gabion_protocol::process::wall_ms;
 use hyper::header::LOCATION;
 use hyper::{HeaderMap, StatusCode};
@@ -111,7 +111,24 @@ pub(crate) async fn location(request: &Verified) -> S3Result<HttpResponse> {
     Ok(response::xml(&constraint, HeaderMap::new()))
 }
 
-/// Returns a page of the buckets that the requester's key reaches.
+/// Returns whether the requester's key may use the bucket that a listing has `found`.
+async fn may_use(request: &Verified, found: &Metadata) -> S3Result<bool> {
+    let (requester, name) = (&request.requester, &found.entry.name);
+    if requester.is_member(name) {
+        return Ok(true);
+    }
+    // Only the settings tell whether this text counts, but it saves reading them for most buckets.
+    let principal = requester.key.as_ref().map(|key| format!(":user/{}\"", key.name));
+    let is_named = attributes::text(found, POLICY)
+        .zip(principal)
+        .is_some_and(|(text, principal)| text.contains(&principal));
+    match is_named {
+        true => Ok(Box::pin(request.rights_in(name)).await?.is_granted()),
+        false => Ok(requester.is_granted(name, None)),
+    }
+}
+
+/// Returns a page of the buckets that the requester's key may use or see.
 pub(crate) async fn list(request: &Verified) -> S3Result<HttpResponse> {
     let (store, region) = (&request.gateway.store, &request.gateway.region);
     let limit = match request.number("max-buckets")?.unwrap_or(PAGE_BUCKETS_MAX) {
@@ -130,7 +147,11 @@ pub(crate) async fn list(request: &Verified) -> S3Result<HttpResponse> {
         .parameter("bucket-region")?
         .is_none_or(|asked| asked.is_empty() || asked == *region);
     let prefix = request.parameter("prefix")?;
-    let filter = AttributeFilter::Named(vec![CREATED.to_owned()]);
+    let key = request.requester.key.as_ref();
+    let sees_all = request.requester.check_listing_buckets()?
+        || key.is_some_and(|key| !key.is_policy_only && key.bucket.is_none());
+    let wanted = [Some(CREATED), (!sees_all).then_some(POLICY)];
+    let filter = AttributeFilter::Named(wanted.into_iter().flatten().map(str::to_owned).collect());
     let mut entries = pin!(store::entries_after(
         store.client(),
         &store.root,
@@ -142,8 +163,8 @@ pub(crate) async fn list(request: &Verified) -> S3Result<HttpResponse> {
         let name = &found.entry.name;
         if !(found.entry.is_directory()
             && s3s::path::check_bucket_name(name)
-            && request.requester.is_member(name)
-            && name.starts_with(prefix.as_deref().unwrap_or_default()))
+            && name.starts_with(prefix.as_deref().unwrap_or_default())
+            && (sees_all || may_use(request, &found).await?))
         {
             continue;
         }

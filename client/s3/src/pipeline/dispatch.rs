@@ -9,12 +9,14 @@ use std::time::Duration;
 use gabion_client::on_behalf_of;
 use gabion_protocol::process::{monotonic, wall_ms};
 use hyper::Method;
+use hyper::header::{REFERER, USER_AGENT};
 use hyper::http::request::Parts;
 use parking_lot::Mutex;
 use s3s::path::S3Path;
 use s3s::{HttpResponse, S3Result, s3_error};
 
 use crate::access::keys::AccessKey;
+use crate::access::policy::Head;
 use crate::access::rights::Requester;
 use crate::errors::from_cluster;
 use crate::forms;
@@ -140,7 +142,12 @@ impl Dispatcher {
             .try_for_each(|(name, value)| unsupported::check(name, value))?;
         let host = header(&head.headers, "host").unwrap_or_default();
         let bucket_url = format!("{}://{host}{}", state.scheme(), head.uri.path());
-        (head.uri, head.headers) = form.to_request(&bucket)?;
+        let (uri, mut headers) = form.to_request(&bucket)?;
+        // Policies can test these.
+        for name in [REFERER, USER_AGENT] {
+            headers.extend(head.headers.get(&name).map(|value| (name, value.clone())));
+        }
+        (head.uri, head.headers) = (uri, headers);
         head.method = Method::PUT;
         let (body, reserved) = (forms::file(rest, lengths), Some(place));
         let mut response = self.run(head, Sender { key, body, reserved }, state).await?;
@@ -170,6 +177,7 @@ impl Dispatcher {
             requester: Arc::new(Requester {
                 key: sender.key,
                 client: state.client,
+                head: Head::of(route.name, &head.uri, &head.headers),
                 allows_anonymous: self.screen.allows_anonymous,
             }),
             action: route.action,

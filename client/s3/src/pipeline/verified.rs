@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures_util::{StreamExt as _, stream};
 use gabion_client::Metadata;
 use gabion_client::versions::VersionId;
+use gabion_protocol::process::wall_ms;
 use hyper::{HeaderMap, Method, Uri};
 use parking_lot::Mutex;
 use s3s::{S3ErrorCode, S3Result, s3_error};
@@ -169,11 +170,16 @@ impl Verified {
 
     /// Fails with `AccessDenied` unless the current settings of the bucket allow everything in the head of the request.
     pub(crate) async fn authorize(&self) -> S3Result {
+        if self
+            .requester
+            .key
+            .as_ref()
+            .is_some_and(|key| key.has_expired(wall_ms()))
+        {
+            return Err(s3_error!(InvalidAccessKeyId, "The access key has expired."));
+        }
         let Some(action) = self.action else {
-            return match self.requester.key {
-                Some(_) => Ok(()),
-                None => Err(s3_error!(AccessDenied, "Listing the buckets needs a signed request.")),
-            };
+            return self.requester.check_listing_buckets().map(drop);
         };
         let rights = Arc::new(Rights {
             retention: calls::retention(action, &self.headers),
@@ -202,7 +208,7 @@ impl Verified {
         {
             return Err(s3_error!(
                 InvalidAccessKeyId,
-                "The access key was removed during the request."
+                "The access key was removed or changed during the request."
             ));
         }
         self.authorize().await

@@ -1,12 +1,15 @@
 //! Access keys. They are kept in the cluster, as Ceph and MinIO keep theirs, so that a removed key is refused by
 //! all gateways and no file has to be distributed. A client that can read them there can read all objects anyway.
 
+pub(crate) mod minio;
+mod own_policy;
 mod store;
 
 use gabion_client::Error;
 use gabion_protocol::messages::master::mirrors::GuestS3Key;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use own_policy::OwnPolicy;
 pub(crate) use store::KeyStore;
 
 /// The name of the key that the first start of a gateway makes, unless another is chosen.
@@ -34,6 +37,31 @@ pub(crate) struct AccessKey {
     /// Whether the key may do only what policies allow it. A gateway that does not know this field ignores such a key.
     #[serde(rename = "policy_only", default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_policy_only: bool,
+    /// What the key may do. It requires `is_policy_only`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) policy: Option<OwnPolicy>,
+    /// A second policy that must also allow whatever `policy` does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) boundary: Option<OwnPolicy>,
+    /// The time from which the key is refused, in milliseconds since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) expires_ms: Option<i64>,
+}
+
+/// Fails with the rule for names if `name` is not one. A name is that of a file, and is printed without quotes.
+pub(crate) fn check_name(name: &str) -> Result<(), &'static str> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.@+".contains(&byte);
+    match (1..=128).contains(&name.len()) && !name.starts_with('.') && name.bytes().all(is_allowed) {
+        true => Ok(()),
+        false => {
+            Err("the name must consist of 1 to 128 letters, digits or any of -_.@+, and must not begin with a dot")
+        }
+    }
+}
+
+/// Returns whether a key may have `secret`.
+pub(crate) fn is_valid_secret(secret: &str) -> bool {
+    (8..=128).contains(&secret.len()) && !secret.contains(char::is_control)
 }
 
 /// What a key of another site may reach.
@@ -66,6 +94,10 @@ impl AccessKey {
             number,
             ..serde_json::from_slice(&text.0).ok()?
         };
+        // The other buckets of this site are not those that its policy names.
+        if buckets.is_some() && key.policy.is_some() {
+            return None;
+        }
         // A bucket may have another name here.
         if let Some(buckets) = buckets.as_ref().filter(|_| !key.is_policy_only) {
             key.bucket = Some(buckets.first()?.clone());
@@ -85,12 +117,24 @@ impl AccessKey {
             bucket: None,
             is_read_only: false,
             is_policy_only: false,
+            policy: None,
+            boundary: None,
+            expires_ms: None,
         })
     }
 
     /// Whether the key is valid for `bucket` without a policy.
     pub(crate) fn reaches(&self, bucket: &str) -> bool {
         !self.is_policy_only && self.bucket.as_deref().is_none_or(|own| own == bucket)
+    }
+
+    /// Returns the key's own policies, all of which must allow a request.
+    pub(crate) fn policies(&self) -> impl Iterator<Item = &OwnPolicy> {
+        self.policy.iter().chain(&self.boundary)
+    }
+
+    pub(crate) fn has_expired(&self, now_ms: i64) -> bool {
+        self.expires_ms.is_some_and(|expiry| expiry <= now_ms)
     }
 
     /// Whether the key was created without any limit.
@@ -113,5 +157,8 @@ mod tests {
             stored(&key),
             r#"{"secret":"s","bucket":null,"read_only":false,"policy_only":true}"#
         );
+        (key.policy, key.boundary) = (Some(r#"{"a":1}"#.to_owned().into()), Some("{}".to_owned().into()));
+        key.expires_ms = Some(7);
+        assert!(stored(&key).ends_with(r#""policy_only":true,"policy":"{\"a\":1}","boundary":"{}","expires_ms":7}"#));
     }
 }

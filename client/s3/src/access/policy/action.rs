@@ -1,8 +1,12 @@
 //! The actions that a policy can name. Each operation needs one or more of them.
 
+use super::pattern::Pattern;
+
 /// What an action applies to, and so which resources of a statement count for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scope {
+    /// Only the policy of a key can name such an action.
+    Account,
     Bucket,
     Object,
 }
@@ -37,6 +41,7 @@ macro_rules! actions {
 }
 
 actions! {
+    Account Read: ListAllMyBuckets;
     Object Read: GetObject GetObjectAcl GetObjectAttributes GetObjectTagging GetObjectVersion ListMultipartUploadParts
         GetObjectLegalHold GetObjectRetention GetObjectVersionAcl GetObjectVersionAttributes GetObjectVersionTagging;
     Object Write: AbortMultipartUpload DeleteObject DeleteObjectTagging DeleteObjectVersion PutObject PutObjectAcl
@@ -55,6 +60,13 @@ actions! {
 }
 
 impl Action {
+    /// Returns the actions that `pattern` names, in any letter case.
+    pub(crate) fn matching(pattern: &str) -> impl Iterator<Item = Self> {
+        let wanted = Pattern::of_wildcards(&pattern.to_ascii_lowercase());
+        let all = Self::ALL.iter().copied();
+        all.filter(move |action| wanted.matches(&action.name().to_ascii_lowercase(), None))
+    }
+
     /// Returns the name in a policy, such as `s3:GetObject`.
     pub(crate) fn name(self) -> &'static str {
         self.describe().0

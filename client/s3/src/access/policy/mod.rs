@@ -1,20 +1,27 @@
-//! Bucket policies: the subset of Amazon's policy language that the gateway evaluates. [`parse`] refuses everything
-//! else, so no part of a stored policy is ever ignored. [`crate::access::rights`] combines a policy with keys and ACLs.
+//! The policies of buckets and of access keys: the subset of Amazon's policy language that the gateway evaluates. [`parse`] refuses
+//! everything else, so no part of a stored policy is ever ignored. [`crate::access::rights`] combines policies with keys and ACLs.
 
 mod action;
+mod condition;
 mod parse;
 mod pattern;
-
-use std::cmp::Ordering;
+#[cfg(test)]
+mod tests;
+mod variable;
 
 pub(crate) use action::{Action, Class, Scope};
+pub(crate) use variable::{Head, RetentionDays};
 
-use gabion_client::versions::Retention;
+use gabion_client::versions::VersionId;
 
-use crate::http::network::Network;
 use crate::http::proxies::Peer;
+use condition::Condition;
+use pattern::Pattern;
 
-/// A policy that was checked against the name of its bucket.
+/// In practice, only a pattern for all keys matches this one.
+const UNUSUAL_KEY: &str = "\0\0\0";
+
+/// A policy that has been checked.
 #[derive(Debug)]
 pub(crate) struct Policy {
     statements: Vec<Statement>,
@@ -23,32 +30,17 @@ pub(crate) struct Policy {
 #[derive(Debug, PartialEq, Eq)]
 struct Statement {
     is_denial: bool,
+    /// Whether it is in the policy of a key. It then applies to that key, and its resources begin with the name of a bucket.
+    is_of_key: bool,
     is_for_everyone: bool,
     /// The names of access keys.
     signers: Vec<String>,
     actions: Vec<Action>,
-    covers_bucket: bool,
-    /// Patterns for the keys of objects.
-    objects: Vec<String>,
+    /// Patterns for `BUCKET` and `BUCKET/KEY`. In the policy of a bucket, the name is left out.
+    resources: Vec<Pattern>,
+    /// Whether it applies to everything except `resources`.
+    excludes_resources: bool,
     conditions: Vec<Condition>,
-}
-
-#[derive(Debug, PartialEq, Eq)]
-struct Condition {
-    test: Test,
-    has_wildcards: bool,
-    is_negated: bool,
-}
-
-/// A property of a request, and the values of which it must have one.
-#[derive(Debug, PartialEq, Eq)]
-enum Test {
-    Prefix(Vec<String>),
-    Delimiter(Vec<String>),
-    SecureTransport(Vec<bool>),
-    SourceIp(Vec<Network>),
-    /// The days of the requested retention must compare to one of the numbers in one of these ways.
-    RetentionDays(&'static [Ordering], Vec<i64>),
 }
 
 /// What a request acts on in its bucket.
@@ -63,33 +55,19 @@ pub(crate) enum Target<'a> {
     Object(&'a str),
 }
 
-/// The retention that a request asks for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RetentionDays {
-    Absent,
-    /// It is in the body. The policy gives the most favourable answer, and must be asked again once the body has arrived.
-    NotYetKnown,
-    /// The days until it ends. As in MinIO, a part of a day counts as a whole one.
-    Remaining(i64),
-}
-
-impl RetentionDays {
-    pub(crate) fn of(retention: Option<Retention>, now_ms: i64) -> Self {
-        const DAY_MS: i64 = 86_400_000;
-        retention.map_or(Self::Absent, |retention| {
-            Self::Remaining((retention.until_ms - now_ms + DAY_MS - 1).div_euclid(DAY_MS))
-        })
-    }
-}
-
 /// What a policy is asked.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Question<'a> {
     /// The name of the access key; `None` if the request is anonymous.
     pub(crate) signer: Option<&'a str>,
     pub(crate) action: Action,
+    pub(crate) bucket: &'a str,
     pub(crate) target: Target<'a>,
+    /// The version of the object that the request names.
+    pub(crate) version: Option<VersionId>,
     pub(crate) client: Peer,
+    pub(crate) head: &'a Head,
+    pub(crate) now_ms: i64,
     pub(crate) retention: RetentionDays,
 }
 
@@ -100,6 +78,8 @@ pub(crate) enum Answer {
     AllowsEveryone,
     AllowsSigner,
     Denies,
+    /// The denial is in the policy of the signer's key.
+    DeniesOwnKey,
 }
 
 impl Policy {
@@ -109,11 +89,22 @@ impl Policy {
         answers.max().unwrap_or(Answer::Silent)
     }
 
-    /// Returns the most that any statement allows `signer` for `action`, whatever its resources and conditions.
-    pub(crate) fn best_answer(&self, signer: Option<&str>, action: Action) -> Answer {
-        let grants = self.statements.iter();
-        let grants = grants.filter(|statement| !statement.is_denial && statement.actions.contains(&action));
+    /// Returns the most that any statement allows `signer` for `action` on some part of `bucket`, whatever its conditions.
+    pub(crate) fn best_answer(&self, signer: Option<&str>, action: Action, bucket: &str) -> Answer {
+        let grants = self.statements.iter().filter(|statement| {
+            !statement.is_denial && statement.actions.contains(&action) && statement.covers_some(action, bucket, signer)
+        });
         grants.map(|grant| grant.answer(signer)).max().unwrap_or(Answer::Silent)
+    }
+
+    /// Returns whether `signer` is denied `action` in all of `bucket`, without any condition.
+    pub(crate) fn always_denies(&self, signer: Option<&str>, action: Action, bucket: &str) -> bool {
+        self.statements.iter().any(|statement| {
+            statement.answer(signer) >= Answer::Denies
+                && statement.conditions.is_empty()
+                && statement.actions.contains(&action)
+                && statement.covers(bucket, (action.scope() == Scope::Object).then_some(UNUSUAL_KEY), signer)
+        })
     }
 
     /// Returns the policy that has the denials of both, and only the grants that they share.
@@ -136,12 +127,8 @@ impl Policy {
 
     /// Whether the policy is public as S3 defines it: it allows something to everyone, and not only within certain networks.
     pub(crate) fn is_public(&self) -> bool {
-        let confines = |condition: &Condition| match &condition.test {
-            Test::SourceIp(networks) => !condition.is_negated && !networks.iter().any(Network::is_broad),
-            Test::Prefix(_) | Test::Delimiter(_) | Test::SecureTransport(_) | Test::RetentionDays(..) => false,
-        };
         self.grants_for_everyone()
-            .any(|grant| !grant.conditions.iter().any(confines))
+            .any(|grant| !grant.conditions.iter().any(Condition::confines))
     }
 
     /// Returns the names of the access keys that the policy mentions.
@@ -153,54 +140,51 @@ impl Policy {
 
 impl Statement {
     fn applies(&self, question: &Question<'_>) -> bool {
-        let covers_target = || match question.target {
-            Target::Bucket | Target::Listing { .. } => self.covers_bucket,
-            Target::Object(key) => self.objects.iter().any(|object| pattern::matches(object, key)),
+        let key = match question.target {
+            Target::Bucket | Target::Listing { .. } => None,
+            Target::Object(key) => Some(key),
         };
         self.actions.contains(&question.action)
-            && covers_target()
+            && self.covers(question.bucket, key, question.signer)
             && self
                 .conditions
                 .iter()
                 .all(|condition| condition.holds(question).unwrap_or(!self.is_denial))
     }
 
+    /// Returns the text that the resources are compared with.
+    fn resource(&self, bucket: &str, key: Option<&str>) -> String {
+        let bucket = if self.is_of_key { bucket } else { "" };
+        key.map_or_else(|| bucket.to_owned(), |key| format!("{bucket}/{key}"))
+    }
+
+    fn covers(&self, bucket: &str, key: Option<&str>, signer: Option<&str>) -> bool {
+        let resource = self.resource(bucket, key);
+        self.resources.iter().any(|pattern| pattern.matches(&resource, signer)) != self.excludes_resources
+    }
+
+    /// Returns whether the resources include some target of `action` in `bucket`.
+    fn covers_some(&self, action: Action, bucket: &str, signer: Option<&str>) -> bool {
+        let start = self.resource(bucket, Some(""));
+        match action.scope() {
+            Scope::Account | Scope::Bucket => self.covers(bucket, None, signer),
+            Scope::Object if self.excludes_resources => self.covers(bucket, Some(UNUSUAL_KEY), signer),
+            Scope::Object => self
+                .resources
+                .iter()
+                .any(|pattern| pattern.can_begin_with(&start, signer)),
+        }
+    }
+
     fn answer(&self, signer: Option<&str>) -> Answer {
         let is_named = self.signers.iter().any(|name| Some(name.as_str()) == signer);
         match (is_named, self.is_for_everyone) {
+            _ if self.is_of_key && self.is_denial => Answer::DeniesOwnKey,
+            _ if self.is_of_key => Answer::AllowsSigner,
             (false, false) => Answer::Silent,
             _ if self.is_denial => Answer::Denies,
             (true, _) => Answer::AllowsSigner,
             (false, true) => Answer::AllowsEveryone,
         }
-    }
-}
-
-impl Condition {
-    /// As in S3, a variable that the request lacks matches no value, so only a negated condition holds for it. Returns `None` if
-    /// the variable is not known yet.
-    fn holds(&self, question: &Question<'_>) -> Option<bool> {
-        let is_among = |actual: &str, values: &[String]| {
-            values.iter().any(|value| match self.has_wildcards {
-                true => pattern::matches(value, actual),
-                false => value == actual,
-            })
-        };
-        let Peer { address, is_secure } = question.client;
-        let is_match = match (&self.test, question.target) {
-            (Test::SecureTransport(values), _) => values.contains(&is_secure),
-            (Test::SourceIp(networks), _) => networks.iter().any(|network| network.contains(address)),
-            (Test::RetentionDays(orderings, values), _) => match question.retention {
-                RetentionDays::Absent => false,
-                RetentionDays::NotYetKnown => return None,
-                RetentionDays::Remaining(days) => values.iter().any(|value| orderings.contains(&days.cmp(value))),
-            },
-            (Test::Prefix(values), Target::Listing { prefix, .. }) => is_among(prefix, values),
-            (Test::Delimiter(values), Target::Listing { delimiter, .. }) => {
-                delimiter.is_some_and(|text| is_among(text, values))
-            }
-            (Test::Prefix(_) | Test::Delimiter(_), Target::Bucket | Target::Object(_)) => false,
-        };
-        Some(is_match != self.is_negated)
     }
 }

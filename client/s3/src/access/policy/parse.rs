@@ -1,38 +1,35 @@
 //! Reads a policy, and names the first element that the gateway cannot evaluate.
 
-use std::cmp::Ordering::{self, Equal, Greater, Less};
-
 use s3s::{S3Result, s3_error};
 use serde_json::{Map, Value};
 
-use super::{Action, Condition, Policy, Scope, Statement, Test, pattern};
+use super::{Action, Condition, Pattern, Policy, Scope, Statement};
 use crate::documents::json_input;
 
 /// The result of reading a part of a policy. The error is the reason, as the end of a sentence.
-type Parsed<T> = Result<T, String>;
+pub(super) type Parsed<T> = Result<T, String>;
 
 const VERSIONS: [&str; 2] = ["2012-10-17", "2008-10-17"];
 
-/// The numeric operators, each with the results of a comparison that match.
-const NUMERIC: [(&str, &[Ordering]); 6] = [
-    ("NumericEquals", &[Equal]),
-    ("NumericGreaterThan", &[Greater]),
-    ("NumericGreaterThanEquals", &[Greater, Equal]),
-    ("NumericLessThan", &[Less]),
-    ("NumericLessThanEquals", &[Less, Equal]),
-    ("NumericNotEquals", &[Equal]),
-];
+const ARN: &str = "arn:aws:s3:::";
 
 impl Policy {
     /// Returns the policy in `text`, which must be about `bucket` alone. Fails with `MalformedPolicy`.
     pub(crate) fn parse(text: &str, bucket: &str) -> S3Result<Self> {
-        let statements = json_input::parse(text).and_then(|document| statements(&document, bucket));
+        let statements = json_input::parse(text).and_then(|document| statements(&document, Some(bucket)));
         let statements = statements.map_err(|why| s3_error!(MalformedPolicy, "The policy is refused: {why}."))?;
+        Ok(Self { statements })
+    }
+
+    /// Returns the policy of an access key in `text`. Fails with the reason.
+    pub(crate) fn parse_for_key(text: &str) -> Parsed<Self> {
+        let statements = statements(&json_input::parse(text)?, None)?;
         Ok(Self { statements })
     }
 }
 
-fn statements(document: &Value, bucket: &str) -> Parsed<Vec<Statement>> {
+/// Without a `bucket`, the policy is that of a key.
+fn statements(document: &Value, bucket: Option<&str>) -> Parsed<Vec<Statement>> {
     // mc writes "ID".
     let document = object(document, "the policy", &["Version", "Id", "ID", "Statement"])?;
     if let Some(version) = document.get("Version")
@@ -40,63 +37,84 @@ fn statements(document: &Value, bucket: &str) -> Parsed<Vec<Statement>> {
     {
         return Err(format!("the Version {version} is not supported; use {:?}", VERSIONS[0]));
     }
+    // S3 takes a variable for ordinary text in the older version, so a denial with one would protect nothing there.
+    let values = list(document, "Statement")?
+        .iter()
+        .filter_map(Value::as_object)
+        .flatten();
+    let has_variables = values
+        .filter(|(name, _)| *name != "Sid")
+        .any(|(_, value)| value.to_string().contains("${"));
+    if has_variables && document.get("Version").is_none_or(|version| version != VERSIONS[0]) {
+        return Err(format!("policy variables need the Version {:?}", VERSIONS[0]));
+    }
     let numbered = (1..).zip(list(document, "Statement")?);
     numbered
         .map(|(number, value)| statement(value, bucket).map_err(|why| format!("in statement {number}, {why}")))
         .collect()
 }
 
-fn statement(value: &Value, bucket: &str) -> Parsed<Statement> {
-    let elements = ["Sid", "Effect", "Principal", "Action", "Resource", "Condition"];
-    let fields = object(value, "a statement", &elements)?;
+fn statement(value: &Value, bucket: Option<&str>) -> Parsed<Statement> {
+    let elements = [
+        "Sid",
+        "Effect",
+        "Action",
+        "NotAction",
+        "Resource",
+        "NotResource",
+        "Condition",
+        "Principal",
+    ];
+    let fields = match bucket {
+        Some(_) => object(value, "a statement", &elements)?,
+        None => object(value, "a statement for a key", &elements[..elements.len() - 1])?,
+    };
+    let (resources, excludes_resources) = either(fields, "Resource")?;
     let mut statement = Statement {
         is_denial: match fields.get("Effect").and_then(Value::as_str) {
             Some("Allow") => false,
             Some("Deny") => true,
             _ => return Err("the Effect must be \"Allow\" or \"Deny\"".to_owned()),
         },
+        is_of_key: bucket.is_none(),
         is_for_everyone: false,
         signers: Vec::new(),
         actions: Vec::new(),
-        covers_bucket: false,
-        objects: Vec::new(),
-        conditions: fields.get("Condition").map(conditions).transpose()?.unwrap_or_default(),
+        resources: Vec::new(),
+        excludes_resources,
+        conditions: fields
+            .get("Condition")
+            .map(Condition::parse_all)
+            .transpose()?
+            .unwrap_or_default(),
     };
-    for principal in principals(fields)? {
+    for principal in bucket.map(|_| principals(fields)).transpose()?.unwrap_or_default() {
         match principal {
             "*" => statement.is_for_everyone = true,
             _ => statement.signers.push(signer(principal)?.to_owned()),
         }
     }
-    let own = format!("arn:aws:s3:::{bucket}");
-    for resource in texts(fields, "Resource")? {
-        match resource.strip_prefix(&own) {
-            Some("") => statement.covers_bucket = true,
-            Some(rest) if rest.starts_with('/') => statement.objects.push(rest[1..].to_owned()),
-            _ => {
-                return Err(format!(
-                    "the Resource {resource:?} must be {own:?} or begin with \"{own}/\""
-                ));
-            }
-        }
+    let mut scopes = Vec::from_iter(bucket.is_none().then_some(Scope::Account));
+    for text in resources {
+        let pattern = resource(text, bucket)?;
+        statement.resources.push(Pattern::parse(pattern, true)?);
+        let has_key = pattern.contains('/');
+        scopes.extend((!has_key || excludes_resources).then_some(Scope::Bucket));
+        scopes.extend((has_key || pattern.contains(['*', '?']) || excludes_resources).then_some(Scope::Object));
     }
-    for name in texts(fields, "Action")? {
-        for action in actions(name, &statement)? {
-            if !statement.actions.contains(&action) {
-                statement.actions.push(action);
-            }
-        }
-    }
+    statement.actions = actions(fields, &scopes, bucket.is_some())?;
     check_listing_conditions(&statement)?;
+    if statement.is_denial && Condition::span_requests(&statement.conditions) {
+        return Err("a denial cannot combine headers that a multipart upload sends in different requests".to_owned());
+    }
     Ok(statement)
 }
 
 /// Refuses a condition on the parameters of a listing in a statement about objects. It would read like a limit on their keys, but
 /// would not limit anything.
 fn check_listing_conditions(statement: &Statement) -> Parsed<()> {
-    let is_about_listing = |condition: &Condition| matches!(condition.test, Test::Prefix(_) | Test::Delimiter(_));
     let on_objects = statement.actions.iter().find(|action| action.scope() == Scope::Object);
-    match on_objects.filter(|_| statement.conditions.iter().any(is_about_listing)) {
+    match on_objects.filter(|_| statement.conditions.iter().any(Condition::is_about_listing)) {
         Some(action) => Err(format!(
             "s3:prefix and s3:delimiter apply only to listings, not to {}; to select objects, put the prefix into the \
              Resource",
@@ -120,70 +138,51 @@ fn signer(principal: &str) -> Parsed<&str> {
         .strip_prefix("arn:aws:iam::")
         .and_then(|rest| rest.split_once(":user/"));
     match parts {
-        Some((_, name)) if !name.is_empty() && !principal.contains(['*', '?']) => Ok(name),
+        Some((_, name)) if !name.is_empty() && !principal.contains(['*', '?', '$']) => Ok(name),
         _ => Err(format!(
             "the Principal {principal:?} must be \"*\" or \"arn:aws:iam:::user/NAME\", where NAME is an access key"
         )),
     }
 }
 
-/// Returns the actions that match `name` and apply to a resource of `statement`.
-fn actions(name: &str, statement: &Statement) -> Parsed<Vec<Action>> {
-    let wanted = name.to_ascii_lowercase();
-    let mut actions = Action::ALL.to_vec();
-    actions.retain(|action| pattern::matches(&wanted, &action.name().to_ascii_lowercase()));
-    if actions.is_empty() {
-        return Err(format!("the Action {name:?} is not supported"));
-    }
-    actions.retain(|action| match action.scope() {
-        Scope::Bucket => statement.covers_bucket,
-        Scope::Object => !statement.objects.is_empty(),
-    });
-    match actions.is_empty() {
-        true => Err(format!("the Action {name:?} does not apply to any Resource")),
-        false => Ok(actions),
-    }
+/// Returns the pattern in the resource `text`. In the policy of a `bucket`, that is what follows the bucket's name.
+fn resource<'a>(text: &'a str, bucket: Option<&str>) -> Parsed<&'a str> {
+    let pattern = text.strip_prefix(ARN);
+    let Some(bucket) = bucket else {
+        let pattern = pattern.or_else(|| (text == "*").then_some(text));
+        return pattern.ok_or_else(|| format!("the Resource {text:?} must be \"*\" or begin with {ARN:?}"));
+    };
+    let rest = pattern.and_then(|pattern| pattern.strip_prefix(bucket));
+    rest.filter(|rest| rest.is_empty() || rest.starts_with('/'))
+        .ok_or_else(|| format!("the Resource {text:?} must be \"{ARN}{bucket}\" or begin with \"{ARN}{bucket}/\""))
 }
 
-fn conditions(value: &Value) -> Parsed<Vec<Condition>> {
-    let operators = [
-        "Bool",
-        "IpAddress",
-        "NotIpAddress",
-        "StringEquals",
-        "StringLike",
-        "StringNotEquals",
-        "StringNotLike",
-    ];
-    let operators = [&operators[..], &NUMERIC.map(|(operator, _)| operator)].concat();
-    let mut conditions = Vec::new();
-    for (operator, tests) in object(value, "a Condition", &operators)? {
-        let tests = tests.as_object().filter(|tests| !tests.is_empty());
-        let tests = tests.ok_or_else(|| format!("{operator} must be an object that is not empty"))?;
-        let numeric = NUMERIC.iter().find(|(numeric, _)| numeric == operator);
-        for name in tests.keys() {
-            let test = match (name.to_ascii_lowercase().as_str(), numeric) {
-                ("aws:securetransport", _) if operator == "Bool" => {
-                    Test::SecureTransport(scalars(tests, name, "true or false")?)
-                }
-                ("aws:sourceip", _) if operator.ends_with("IpAddress") => {
-                    Test::SourceIp(texts(tests, name)?.into_iter().map(str::parse).collect::<Parsed<_>>()?)
-                }
-                ("s3:prefix", _) if operator.starts_with("String") => Test::Prefix(owned(texts(tests, name)?)),
-                ("s3:delimiter", _) if operator.starts_with("String") => Test::Delimiter(owned(texts(tests, name)?)),
-                ("s3:object-lock-remaining-retention-days", Some((_, orderings))) => {
-                    Test::RetentionDays(orderings, scalars(tests, name, "a whole number")?)
-                }
-                _ => return Err(format!("the condition key {name:?} is not supported with {operator}")),
-            };
-            conditions.push(Condition {
-                test,
-                has_wildcards: operator.ends_with("Like"),
-                is_negated: operator.contains("Not"),
-            });
+/// Returns those actions of a statement that have one of these `scopes`. As in S3, only a bucket's policy `must_apply` each name.
+fn actions(fields: &Map<String, Value>, scopes: &[Scope], must_apply: bool) -> Parsed<Vec<Action>> {
+    let ((names, is_excluding), mut named) = (either(fields, "Action")?, Vec::new());
+    let applies = |action: &Action| scopes.contains(&action.scope());
+    for name in names {
+        let matching = Vec::from_iter(Action::matching(name));
+        if matching.is_empty() {
+            return Err(format!("the Action {name:?} is not supported"));
         }
+        if must_apply && !is_excluding && !matching.iter().any(applies) {
+            return Err(format!("the Action {name:?} does not apply to any Resource"));
+        }
+        named.extend(matching);
     }
-    Ok(conditions)
+    let all = Action::ALL.iter().copied().filter(applies);
+    Ok(all.filter(|action| named.contains(action) != is_excluding).collect())
+}
+
+/// Returns the values of the element `name` or of its negation, and whether they are those of the negation.
+fn either<'a>(fields: &'a Map<String, Value>, name: &str) -> Parsed<(Vec<&'a str>, bool)> {
+    let negation = format!("Not{name}");
+    match (fields.contains_key(name), fields.contains_key(&negation)) {
+        (true, true) => Err(format!("{name} and {negation} cannot appear together")),
+        (_, true) => Ok((texts(fields, &negation)?, true)),
+        (_, false) => Ok((texts(fields, name)?, false)),
+    }
 }
 
 /// Returns `value` as an object. Fails if it is not one, or has an element that is not among the `known` ones.
@@ -201,7 +200,7 @@ fn object<'a>(value: &'a Value, what: &str, known: &[&str]) -> Parsed<&'a Map<St
 }
 
 /// Returns the values of the element `name`, which holds one value or a list of them.
-fn list<'a>(fields: &'a Map<String, Value>, name: &str) -> Parsed<&'a [Value]> {
+pub(super) fn list<'a>(fields: &'a Map<String, Value>, name: &str) -> Parsed<&'a [Value]> {
     match fields.get(name) {
         None => Err(format!("the element {name} is missing")),
         Some(Value::Array(values)) if values.is_empty() => Err(format!("the element {name} is empty")),
@@ -210,26 +209,12 @@ fn list<'a>(fields: &'a Map<String, Value>, name: &str) -> Parsed<&'a [Value]> {
     }
 }
 
-fn texts<'a>(fields: &'a Map<String, Value>, name: &str) -> Parsed<Vec<&'a str>> {
+pub(super) fn texts<'a>(fields: &'a Map<String, Value>, name: &str) -> Parsed<Vec<&'a str>> {
     let text = |value: &'a Value| match value.as_str() {
-        Some(text) if text.contains("${") => Err(format!("the policy variable in {text:?} is not supported")),
         Some(text) => Ok(text),
         None => Err(format!("the element {name} must contain strings, not {value}")),
     };
     list(fields, name)?.iter().map(text).collect()
-}
-
-/// Returns the values of the element `name`, which may be written with or without quotes.
-fn scalars<T: std::str::FromStr>(fields: &Map<String, Value>, name: &str, expected: &str) -> Parsed<Vec<T>> {
-    let scalar = |value: &Value| {
-        let parsed = value.to_string().trim_matches('"').to_ascii_lowercase().parse();
-        parsed.map_err(|_| format!("{name} must be {expected}, not {value}"))
-    };
-    list(fields, name)?.iter().map(scalar).collect()
-}
-
-fn owned(texts: Vec<&str>) -> Vec<String> {
-    texts.into_iter().map(str::to_owned).collect()
 }
 
 #[cfg(test)]
@@ -251,6 +236,11 @@ mod tests {
             ("NotPrincipal", json!("*"), "NotPrincipal"),
             ("NotResource", json!("*"), "NotResource"),
             ("Effect", json!("deny"), "Effect"),
+            (
+                "Condition",
+                json!({ "Null": { "s3:x-amz-acl": true, "s3:if-none-match": true } }),
+                "multipart",
+            ),
             ("Principal", json!({ "Service": "x" }), "Service"),
             ("Principal", json!({ "AWS": "arn:aws:iam::1:root" }), "1:root"),
             ("Principal", json!({ "AWS": "arn:aws:iam:::user/*" }), "user/*"),
@@ -258,7 +248,11 @@ mod tests {
             ("Action", json!(["s3:GetObject", "s3:ListBucket"]), "ListBucket"),
             ("Action", json!([]), "Action"),
             ("Resource", json!("arn:aws:s3:::b2/*"), "b2/*"),
-            ("Resource", json!("arn:aws:s3:::b/${aws:username}"), "aws:username"),
+            (
+                "Resource",
+                json!("arn:aws:s3:::b/${aws:PrincipalTag/x}"),
+                "PrincipalTag",
+            ),
             (
                 "Condition",
                 json!({ "IpAddress": { "aws:SourceIp": "::1/129" } }),
@@ -266,8 +260,8 @@ mod tests {
             ),
             (
                 "Condition",
-                json!({ "StringLike": { "aws:Referer": "x" } }),
-                "aws:Referer",
+                json!({ "StringLike": { "s3:ExistingObjectTag/a": "x" } }),
+                "ExistingObjectTag",
             ),
             (
                 "Condition",
@@ -292,7 +286,8 @@ mod tests {
         ] {
             let mut statement = valid.clone();
             statement[element] = value;
-            let message = refusal(&json!({ "Statement": [valid, statement] }).to_string()).unwrap();
+            let message =
+                refusal(&json!({ "Version": VERSIONS[0], "Statement": [valid, statement] }).to_string()).unwrap();
             assert!(message.contains(named) && message.contains("statement 2"), "{message}");
         }
         let twice = format!(r#"{{"Statement": {valid}, "Statement": {valid}}}"#);

@@ -1,19 +1,84 @@
-//! The wildcards of policies: `*` stands for any text, including slashes, and `?` for one character.
+//! The patterns of policies: `*` stands for any text, including slashes, `?` for one character, and `${aws:username}` for the name of
+//! the access key.
 
-/// Whether all of `text` matches `pattern`. The time is at most the product of their lengths.
-pub(super) fn matches(pattern: &str, text: &str) -> bool {
-    let (mut pattern, mut text) = (pattern.chars(), text.chars());
+use std::borrow::Cow;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Pattern(Vec<Part>);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Part {
+    Literal(char),
+    AnyText,
+    AnyCharacter,
+    Username,
+}
+
+fn parts(text: &str, has_wildcards: bool) -> impl Iterator<Item = Part> {
+    text.chars().map(move |character| match character {
+        '*' if has_wildcards => Part::AnyText,
+        '?' if has_wildcards => Part::AnyCharacter,
+        _ => Part::Literal(character),
+    })
+}
+
+impl Pattern {
+    /// Returns a pattern without variables.
+    pub(super) fn of_wildcards(text: &str) -> Self {
+        Self(parts(text, true).collect())
+    }
+
+    /// Fails with the reason if `text` has an unknown variable.
+    pub(super) fn parse(text: &str, has_wildcards: bool) -> Result<Self, String> {
+        let (mut all, mut rest) = (Vec::new(), text);
+        while let Some((before, after)) = rest.split_once("${") {
+            all.extend(parts(before, has_wildcards));
+            let (name, following) = after.split_once('}').unwrap_or_default();
+            match name.to_ascii_lowercase().as_str() {
+                "aws:username" | "aws:userid" => all.push(Part::Username),
+                "*" | "?" | "$" => all.extend(parts(name, false)),
+                _ => return Err(format!("the policy variable in {text:?} is not supported")),
+            }
+            rest = following;
+        }
+        all.extend(parts(rest, has_wildcards));
+        Ok(Self(all))
+    }
+
+    /// Returns whether all of `text` matches. A variable without a value matches nothing.
+    pub(super) fn matches(&self, text: &str, username: Option<&str>) -> bool {
+        self.expand(username).is_some_and(|parts| matches(&parts, text, false))
+    }
+
+    /// Returns whether some text that begins with `start` matches.
+    pub(super) fn can_begin_with(&self, start: &str, username: Option<&str>) -> bool {
+        self.expand(username).is_some_and(|parts| matches(&parts, start, true))
+    }
+
+    fn expand(&self, username: Option<&str>) -> Option<Cow<'_, [Part]>> {
+        if !self.0.contains(&Part::Username) {
+            return Some(Cow::Borrowed(&self.0));
+        }
+        let name = Vec::from_iter(parts(username?, false));
+        let pieces = Vec::from_iter(self.0.split(|part| *part == Part::Username));
+        Some(Cow::Owned(pieces.join(&name[..])))
+    }
+}
+
+/// The time is at most the product of the two lengths.
+fn matches(pattern: &[Part], text: &str, may_continue: bool) -> bool {
+    let (mut pattern, mut text) = (pattern.iter(), text.chars());
     // What follows the last star, and the text that this star has not consumed.
     let mut retry = None;
     loop {
         match pattern.next() {
-            Some('*') => {
+            Some(Part::AnyText) => {
                 retry = Some((pattern.clone(), text.clone()));
                 continue;
             }
             wanted => match (wanted, text.next()) {
-                (None, None) => return true,
-                (Some(wanted), Some(found)) if wanted == '?' || wanted == found => continue,
+                (_, None) if wanted.is_none() || may_continue => return true,
+                (Some(wanted), Some(found)) if [Part::AnyCharacter, Part::Literal(found)].contains(wanted) => continue,
                 _ => {}
             },
         }
@@ -57,9 +122,20 @@ mod tests {
         let texts = words("aé");
         for pattern in words("aé*?") {
             for text in &texts {
-                let found = matches(&String::from_iter(&pattern), &String::from_iter(text));
+                let found = Pattern::of_wildcards(&String::from_iter(&pattern)).matches(&String::from_iter(text), None);
                 assert_eq!(found, model(&pattern, text), "{pattern:?} {text:?}");
             }
         }
+    }
+
+    #[test]
+    fn a_variable_stands_for_its_value_and_nothing_else() {
+        let pattern = Pattern::parse("home/${aws:username}/${*}${$}*", true).unwrap();
+        assert!(pattern.matches("home/a*/*$x", Some("a*")));
+        assert!(!pattern.matches("home/ab/*$x", Some("a*")) && !pattern.matches("home/a/b$", Some("a")));
+        assert!(!pattern.matches("home//*$", None));
+        assert!(pattern.can_begin_with("home/", Some("a")) && !pattern.can_begin_with("homes/", Some("a")));
+        assert!(!Pattern::parse("a*", false).unwrap().matches("ab", None));
+        assert!(Pattern::parse("${jwt:sub}", true).is_err() && Pattern::parse("${aws:username", true).is_err());
     }
 }

@@ -57,7 +57,7 @@ pub(crate) fn authorize(rights: &Rights, call: Call<'_>) -> S3Result {
             };
             return rights.check(action, listing);
         }
-        (Scope::Bucket, _) => return rights.check(action, Target::Bucket),
+        (Scope::Account | Scope::Bucket, _) => return rights.check(action, Target::Bucket),
     };
     let check = |action| rights.check_object(action, key, call.version);
     let has = |name| header(headers, name).is_some_and(|value| !value.is_empty());

@@ -2,9 +2,9 @@
 //!
 //! 1. A read-only key never changes anything.
 //! 2. A key without limits can always read, replace and delete the policy, so that nobody is locked out for ever.
-//! 3. A statement that denies the action wins. So does a policy that cannot be read.
+//! 3. A statement that denies the action wins, in the bucket's policy or in the key's own. So does a policy that cannot be read.
 //! 4. A key may do what it was created for. Only a key without limits administers buckets, or uses a suspended one.
-//! 5. A statement that names the key allows the action, unless the key is newer than the policy.
+//! 5. A statement that names the key allows the action, unless the key is newer than the policy. So does the key's own policy.
 //! 6. If the gateway allows anonymous access, so does a statement for everyone or a public ACL, except for administration.
 
 pub(crate) mod calls;
@@ -12,12 +12,13 @@ pub(crate) mod calls;
 use std::sync::Arc;
 
 use gabion_client::versions::VersionId;
+use gabion_protocol::process::wall_ms;
 use hyper::{HeaderMap, StatusCode};
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 
 use crate::access::acl::{Acl, Ownership};
 use crate::access::keys::AccessKey;
-use crate::access::policy::{Action, Answer, Class, Policy, Question, RetentionDays, Target};
+use crate::access::policy::{Action, Answer, Class, Head, Policy, Question, RetentionDays, Scope, Target};
 use crate::errors;
 use crate::http::headers::is_true;
 use crate::http::proxies::Peer;
@@ -28,6 +29,7 @@ pub(crate) struct Requester {
     /// `None` if the request is anonymous.
     pub(crate) key: Option<AccessKey>,
     pub(crate) client: Peer,
+    pub(crate) head: Head,
     /// Whether the gateway was started with `--allow-anonymous`.
     pub(crate) allows_anonymous: bool,
 }
@@ -40,6 +42,68 @@ impl Requester {
 
     fn signer(&self) -> Option<&str> {
         self.key.as_ref().map(|key| key.name.as_str())
+    }
+
+    /// Returns whether the key's own policy lets it see all buckets. Fails with `AccessDenied` if it may see none.
+    pub(crate) fn check_listing_buckets(&self) -> S3Result<bool> {
+        if self.key.is_none() {
+            return Err(s3_error!(AccessDenied, "Listing the buckets needs a signed request."));
+        }
+        // Amazon's examples name this resource as `*` or `arn:aws:s3:::*`.
+        let question = self.question(Action::ListAllMyBuckets, "*", Target::Bucket);
+        match self.ask_own(|policy| policy.answer(&question)) {
+            Answer::DeniesOwnKey => Err(s3_error!(
+                AccessDenied,
+                "The policy of this access key denies s3:ListAllMyBuckets."
+            )),
+            answer => Ok(answer == Answer::AllowsSigner),
+        }
+    }
+
+    /// Returns whether the key's own policy, or else the `policy` of `bucket`, grants the key anything in it.
+    pub(crate) fn is_granted(&self, bucket: &str, policy: Option<&Policy>) -> bool {
+        let signer = self.signer();
+        let own = || {
+            self.key
+                .iter()
+                .flat_map(AccessKey::policies)
+                .filter_map(|own| own.parsed())
+        };
+        let is_granted = |action: &Action| {
+            let best = |policy: &Policy| policy.best_answer(signer, *action, bucket);
+            [Some(self.ask_own(best)), policy.map(best)].contains(&Some(Answer::AllowsSigner))
+                && !own()
+                    .chain(policy)
+                    .any(|policy| policy.always_denies(signer, *action, bucket))
+        };
+        // Many policies grant these on every bucket.
+        let is_general = |action: &Action| action.scope() == Scope::Account || *action == Action::GetBucketLocation;
+        Action::ALL.iter().filter(|action| !is_general(action)).any(is_granted)
+    }
+
+    fn question<'a>(&'a self, action: Action, bucket: &'a str, target: Target<'a>) -> Question<'a> {
+        Question {
+            signer: self.signer(),
+            action,
+            bucket,
+            target,
+            version: None,
+            client: self.client,
+            head: &self.head,
+            now_ms: wall_ms(),
+            retention: RetentionDays::Absent,
+        }
+    }
+
+    /// Returns the answer of the key's own policies. Any of them can deny, but all must allow. One that cannot be read denies everything.
+    fn ask_own(&self, question: impl Fn(&Policy) -> Answer) -> Answer {
+        let policies = self.key.iter().flat_map(AccessKey::policies);
+        let answers = policies.map(|own| own.parsed().map_or(Answer::DeniesOwnKey, &question));
+        let both = |first: Answer, second: Answer| match first.max(second) {
+            Answer::DeniesOwnKey => Answer::DeniesOwnKey,
+            _ => first.min(second),
+        };
+        answers.reduce(both).unwrap_or(Answer::Silent)
     }
 }
 
@@ -60,8 +124,15 @@ enum Verdict {
     ReadOnlyKey,
     UnreadablePolicy,
     DeniedByPolicy,
+    DeniedByOwnPolicy,
     Suspended,
     NotGranted,
+}
+
+impl Verdict {
+    fn is_explicit_denial(self) -> bool {
+        matches!(self, Self::DeniedByPolicy | Self::DeniedByOwnPolicy)
+    }
 }
 
 impl Rights {
@@ -79,15 +150,20 @@ impl Rights {
 
     /// Returns the verdict for [`Self::check_object`], and the action that has decided it.
     fn object_verdict(&self, action: Action, key: &str, version: Option<VersionId>) -> (Verdict, Action) {
-        let verdict = self.verdict(action, Target::Object(key));
+        let decide = |action: Action| {
+            self.combine(
+                action,
+                action.class(),
+                self.answer(action, Target::Object(key), version),
+            )
+        };
+        let verdict = decide(action);
         // Policies from before versioning could not name the actions on the tags, ACL and attributes of the null version.
         let is_plain = version == Some(VersionId::Null)
             && !self.settings.is_versioned()
             && !matches!(action, Action::GetObject | Action::DeleteObject);
         match version.and_then(|_| action.on_version()) {
-            Some(own) if verdict != Verdict::DeniedByPolicy && !is_plain => {
-                (self.verdict(own, Target::Object(key)), own)
-            }
+            Some(own) if !verdict.is_explicit_denial() && !is_plain => (decide(own), own),
             _ => (verdict, action),
         }
     }
@@ -104,15 +180,26 @@ impl Rights {
     pub(crate) fn check_lifting_hold(&self, key: &str) -> S3Result {
         let action = Action::PutObjectLegalHold;
         self.enforce(
-            self.combine(action, Class::Administer, self.answer(action, Target::Object(key))),
+            self.combine(
+                action,
+                Class::Administer,
+                self.answer(action, Target::Object(key), None),
+            ),
             action,
         )
     }
 
     /// Fails with `AccessDenied` if `action` cannot be allowed on any object, so that the list of keys need not be read.
     pub(crate) fn check_possible(&self, action: Action) -> S3Result {
-        let answer = self.ask(|policy, signer| policy.best_answer(signer, action));
+        let answer = self.ask(|policy, signer| policy.best_answer(signer, action, &self.bucket));
         self.enforce(self.combine(action, action.class(), answer), action)
+    }
+
+    /// Returns whether a policy grants the requester's key anything in the bucket.
+    pub(crate) fn is_granted(&self) -> bool {
+        let counts = |_: &&Policy| !self.reuses_name() && !self.settings.is_suspended;
+        self.requester
+            .is_granted(&self.bucket, self.settings.policy.as_ref().filter(counts))
     }
 
     /// Fails with `AccessDenied` unless `acl` is public. It belongs to an object whose reading depends on it.
@@ -189,6 +276,7 @@ impl Rights {
                 self.bucket,
                 action.name()
             )),
+            verdict @ Verdict::DeniedByOwnPolicy => Err(self.denial(verdict, action)),
             _ => Ok(()),
         }
     }
@@ -210,31 +298,33 @@ impl Rights {
     }
 
     fn verdict(&self, action: Action, target: Target<'_>) -> Verdict {
-        self.combine(action, action.class(), self.answer(action, target))
+        self.combine(action, action.class(), self.answer(action, target, None))
     }
 
-    fn answer(&self, action: Action, target: Target<'_>) -> Answer {
+    fn answer(&self, action: Action, target: Target<'_>, version: Option<VersionId>) -> Answer {
         self.ask(|policy, signer| {
             policy.answer(&Question {
                 signer,
-                action,
-                target,
-                client: self.requester.client,
+                version,
                 retention: self.retention,
+                ..self.requester.question(action, &self.bucket, target)
             })
         })
     }
 
-    /// Returns the policy's answer to `question`. A key that reuses a name is bound by the denials for that name, but does not inherit
+    /// Returns the policies' answer to `question`. A key that reuses a name is bound by the denials for that name, but does not inherit
     /// its grants.
     fn ask(&self, question: impl Fn(&Policy, Option<&str>) -> Answer) -> Answer {
+        let own = self
+            .requester
+            .ask_own(|policy| question(policy, self.requester.signer()));
         let Some(policy) = &self.settings.policy else {
-            return Answer::Silent;
+            return own;
         };
-        match question(policy, self.requester.signer()) {
+        own.max(match question(policy, self.requester.signer()) {
             Answer::AllowsSigner if self.reuses_name() => question(policy, None),
             answer => answer,
-        }
+        })
     }
 
     /// Whether the policy names the requester's key, but was put for an earlier key of that name.
@@ -259,6 +349,7 @@ impl Rights {
         match (answer, action) {
             _ if class != Class::Read && key.is_some_and(|key| key.is_read_only) => Verdict::ReadOnlyKey,
             (_, GetBucketPolicy | PutBucketPolicy | DeleteBucketPolicy) if is_unlimited => Verdict::Allowed,
+            (Answer::DeniesOwnKey, _) => Verdict::DeniedByOwnPolicy,
             _ if settings.unreadable.contains(&Kind::Policy) => Verdict::UnreadablePolicy,
             (Answer::Denies, _) => Verdict::DeniedByPolicy,
             _ if settings.is_suspended && !is_unlimited => Verdict::Suspended,
@@ -291,6 +382,9 @@ impl Rights {
             _ if self.requester.key.is_none() => format!("The request is not signed, and {name} is not public here."),
             Verdict::ReadOnlyKey => "This access key is read-only.".to_owned(),
             Verdict::DeniedByPolicy => format!("The policy of the bucket {bucket} denies {name}."),
+            Verdict::DeniedByOwnPolicy => {
+                format!("The policy of this access key denies {name} in the bucket {bucket}.")
+            }
             Verdict::UnreadablePolicy => format!(
                 "The policy of the bucket {bucket} cannot be evaluated. It may have been written for another bucket, or \
                  by a later release. Replace or delete it with an access key that has no limits."

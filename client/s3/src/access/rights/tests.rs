@@ -2,21 +2,31 @@
 
 use super::*;
 use crate::access::acl::PublicAccessBlock;
-use crate::access::policy::Scope;
+use crate::access::keys::OwnPolicy;
 
 fn keys() -> Vec<Option<AccessKey>> {
     let mut keys = vec![None];
     for (bucket, is_policy_only) in [(None, false), (Some("b"), false), (Some("other"), false), (None, true)] {
         keys.extend([false, true].map(|is_read_only| {
             Some(AccessKey {
-                name: "ann".to_owned(),
                 number: 1,
-                guest: None,
-                secret: String::new(),
                 bucket: bucket.map(str::to_owned),
                 is_read_only,
                 is_policy_only,
+                ..AccessKey::new("ann", Some(String::new())).unwrap()
             })
+        }));
+    }
+    for effects in [&["Allow"][..], &["Deny"], &["Allow", "Deny"]] {
+        let own = |effect| {
+            let statement = serde_json::json!({ "Effect": effect, "Action": "s3:*", "Resource": "arn:aws:s3:::b*" });
+            OwnPolicy::new(&serde_json::json!({ "Statement": statement }).to_string()).unwrap()
+        };
+        keys.push(Some(AccessKey {
+            is_policy_only: true,
+            policy: effects.first().map(own),
+            boundary: effects.get(1).map(own),
+            ..AccessKey::new("ann", Some(String::new())).unwrap()
         }));
     }
     keys
@@ -52,6 +62,7 @@ fn settings(statements: u8, acl: Acl, is_blocked: bool) -> Settings {
 
 fn assert_limits(rights: &Rights, statements: u8, action: Action) {
     let target = match action.scope() {
+        Scope::Account => return,
         Scope::Bucket => Target::Bucket,
         Scope::Object => Target::Object("k"),
     };
@@ -59,8 +70,10 @@ fn assert_limits(rights: &Rights, statements: u8, action: Action) {
     let is_possible = matches!(verdict, Verdict::Allowed | Verdict::IfObjectIsPublic);
     let (key, class) = (rights.requester.key.as_ref(), action.class());
     let context = format!("{action:?} {statements:05b} {verdict:?}");
-    let is_denied = statements & 8 != 0 || (statements & 4 != 0 && key.is_some());
-    let is_named = statements & 2 != 0 && key.is_some();
+    let own_says =
+        |effect| key.is_some_and(|key| key.policies().any(|own| own.to_json()["Statement"]["Effect"] == effect));
+    let is_denied = own_says("Deny") || statements & 8 != 0 || (statements & 4 != 0 && key.is_some());
+    let is_named = own_says("Allow") || (statements & 2 != 0 && key.is_some());
     let is_unlimited = key.is_some_and(AccessKey::is_unlimited);
     let is_own = is_unlimited || (rights.requester.is_member("b") && class != Class::Administer);
     let is_open = rights.requester.allows_anonymous && !rights.settings.block.ignores_policy;
@@ -89,6 +102,7 @@ fn nobody_gets_more_than_was_granted() {
                     requester: Arc::new(Requester {
                         key,
                         client: Peer::default(),
+                        head: Head::default(),
                         allows_anonymous,
                     }),
                     bucket: "b".to_owned(),

@@ -92,7 +92,10 @@ pub(super) fn own(source: &Source<'_>, after: &str) -> Result<Candidates, RowsEr
 /// The gateway writes `text` as compact JSON. Its strings escape their quotes, so they cannot imitate a field.
 fn is_confined(text: &[u8], name: &str, bucket: &str, policy: &[u8]) -> Option<bool> {
     let is_named = contains(policy, &format!(":user/{name}\""));
-    if contains(text, "\"policy_only\":true") {
+    if contains(text, "\"policy\":") {
+        // Its own policy can name any bucket, and would open that bucket's namesake at the other site.
+        Some(false)
+    } else if contains(text, "\"policy_only\":true") {
         is_named.then_some(true)
     } else if contains(text, &format!("\"bucket\":\"{bucket}\"")) {
         Some(true)

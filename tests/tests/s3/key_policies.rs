@@ -1,0 +1,235 @@
+//! An access key gets exactly what its own policy allows, until it expires. Keys from MinIO keep their secrets and their rights.
+
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+
+use gabion_tests::s3::{Gateway, Key};
+use serde_json::{Value, json};
+use zip::write::{SimpleFileOptions, ZipWriter};
+
+use super::{admitted, begin_upload, complete, copy, delete_many, put, put_policy, start, statement};
+
+fn allow(actions: &[&str], resource: &str) -> Value {
+    json!({ "Effect": "Allow", "Action": actions, "Resource": [format!("arn:aws:s3:::{resource}")] })
+}
+
+fn policy(statements: &[Value]) -> Value {
+    json!({ "Version": "2012-10-17", "Statement": statements })
+}
+
+fn buckets(s3: &Gateway, key: &Key) -> Vec<String> {
+    s3.request("GET", "/").key(key).ok().all("Name")
+}
+
+#[test]
+fn a_key_does_only_what_its_policy_allows() {
+    let (cluster, s3) = start(&[]);
+    ["homes", "logs"].iter().for_each(|name| s3.create_bucket(name));
+    for path in ["/data/k", "/data/secret", "/homes/bob/k", "/logs/k"] {
+        put(&s3, path, "bytes");
+    }
+    let denial = json!({ "Effect": "Deny", "Action": "s3:*", "Resource": "arn:aws:s3:::*/secret" });
+    let own = [
+        allow(&["s3:Get*"], "data/*"),
+        allow(&["s3:*Object"], "homes/${aws:username}/*"),
+        denial,
+    ];
+    let file = cluster.scratch("policy.json");
+    // An editor on Windows has written it.
+    std::fs::write(&file, format!("\u{feff}{:#}", policy(&own)).replace('\n', "\r\n")).unwrap();
+    let ann = &s3.add_key(&["ann.lee@example.org", "--policy", file.to_str().unwrap()]);
+    let home = "/homes/ann.lee%40example.org";
+    put_policy(&s3, &[statement("Allow", &ann.id, &["GetObject"], "/secret")]).ok();
+
+    assert_eq!(buckets(&s3, ann), ["data", "homes"]);
+    copy(&s3, "data/k", &format!("{home}/k")).key(ann).ok();
+    let upload = begin_upload(&s3, &format!("{home}/parts"));
+    let part = s3
+        .request("PUT", &format!("{upload}&partNumber=1"))
+        .body("x")
+        .key(ann)
+        .ok();
+    complete(&s3, &upload, &[&super::part(1, part.header("etag"))])
+        .key(ann)
+        .ok();
+    for request in [
+        s3.request("GET", "/data/secret"),
+        s3.request("PUT", "/data/k"),
+        s3.request("GET", "/data"),
+        s3.request("GET", "/logs/k"),
+        s3.request("GET", "/homes/bob/k"),
+        s3.request("DELETE", "/homes"),
+        s3.request("PUT", "/new"),
+        copy(&s3, "data/secret", &format!("{home}/k")),
+        delete_many(&s3, &["k"]),
+    ] {
+        request.key(ann).fails(403, "AccessDenied");
+    }
+    // A denial in the bucket's policy wins too.
+    put_policy(&s3, &[statement("Deny", &ann.id, &["GetObject"], "/k")]).ok();
+    s3.request("GET", "/data/k").key(ann).fails(403, "AccessDenied");
+
+    let change = || s3.keys().args(["change", &ann.id]);
+    let everything = [allow(&["s3:ListAllMyBuckets"], "*"), allow(&["s3:PutObject"], "logs/*")];
+    std::fs::write(&file, policy(&everything).to_string()).unwrap();
+    change().arg("--policy").arg(&file).run().ok();
+    assert_eq!(buckets(&s3, ann), ["data", "homes", "logs"]);
+    s3.request("GET", &format!("{home}/k"))
+        .key(ann)
+        .fails(403, "AccessDenied");
+    let mut late = admitted(s3.request("PUT", "/logs/late").key(ann).body("x"));
+    change().args(["--expires", "2001-01-01"]).run().ok();
+    late.write("x");
+    late.response().fails(403, "InvalidAccessKeyId");
+    s3.request("GET", "/")
+        .key(ann)
+        .presigned_2(60)
+        .fails(403, "InvalidAccessKeyId");
+    change().args(["--expires", "never"]).run().ok();
+    s3.request("PUT", "/logs/late").key(ann).ok();
+
+    std::fs::write(&file, policy(&[allow(&["s3:GetObjekt"], "*")]).to_string()).unwrap();
+    change().arg("--policy").arg(&file).run().fails(2, &["GetObjekt"]);
+}
+
+/// Writes an archive in the format of MinIO 2025-01-20, in which `ann` has these policies.
+fn export(path: &Path, of_ann: &str) -> PathBuf {
+    let user = |secret: &str, status| json!({ "secretKey": secret, "status": status });
+    let service = |parent: &str, limit: Value, expiration| {
+        json!({
+            "parent": parent, "secretKey": "service-secret", "status": "on",
+            "sessionPolicy": limit, "expiration": expiration,
+        })
+    };
+    let mut by_tag = allow(&["s3:GetObject"], "*");
+    (by_tag["Effect"], by_tag["Condition"]) = (
+        "Deny".into(),
+        json!({ "StringEquals": { "s3:ExistingObjectTag/a": "b" } }),
+    );
+    let never = "1970-01-01T00:00:00Z";
+    let files = json!({
+        "policies": {
+            "data": policy(&[allow(&["s3:GetObject", "s3:ListBucket", "s3:PutObject", "s3:ListenBucketNotification"], "data/*")]),
+            "home": policy(&[allow(&["s3:GetObject", "s3:PutObject"], "homes/${aws:username}/*")]),
+            "admin": policy(&[json!({ "Effect": "Allow", "Action": ["admin:*"] }), allow(&["s3:*"], "*")]),
+            "by-tag": policy(&[by_tag]),
+        },
+        "users": {
+            "ann": user("ann's \"secret\" \\ $1", "enabled"),
+            "bob": user("bobs-secret", "enabled"),
+            "off": user("offs-secret", "disabled"),
+        },
+        "groups": {
+            "team": { "status": "enabled", "members": ["ann"] },
+            "former": { "status": "disabled", "members": ["ann"] },
+        },
+        "user_mappings": { "ann": { "policy": of_ann }, "bob": { "policy": "admin,by-tag" }, "off": { "policy": "admin" } },
+        "group_mappings": { "team": { "policy": "data" }, "former": { "policy": "admin" } },
+        "svcaccts": {
+            "job": service("ann", Value::Null, never),
+            "old": service("ann", Value::Null, "2001-01-01T00:00:00Z"),
+            "reader": service("ann", policy(&[allow(&["s3:GetObject"], "*")]), never),
+            "stopped": service("off", Value::Null, never),
+            "x-empty": service("ann", policy(&[]), never),
+            "x-orphan": service("former-root", Value::Null, never),
+        },
+    });
+    let mut archive = ZipWriter::new(std::fs::File::create(path).unwrap());
+    for (name, content) in files.as_object().unwrap() {
+        archive
+            .start_file(format!("iam-assets/{name}.json"), SimpleFileOptions::default())
+            .unwrap();
+        write!(archive, "{content}").unwrap();
+    }
+    archive.finish().unwrap();
+    path.to_owned()
+}
+
+#[test]
+fn conditions_bind_forms_too() {
+    let (_cluster, s3) = start(&[]);
+    for (key, value) in [
+        ("aws:Referer", "https://elsewhere/*"),
+        ("s3:x-amz-storage-class", "STANDARD"),
+    ] {
+        let mut denial = statement("Deny", "gabion", &["PutObject"], "/*");
+        denial["Condition"] = json!({ "StringLike": { key: value } });
+        put_policy(&s3, &[denial]).ok();
+        let form = || s3.form("data", "k").condition(json!(["eq", "$key", "k"]));
+        form().signed(60).with("x").ok();
+        let form = form().fixed("x-amz-storage-class", "STANDARD").signed(60);
+        form.with("x")
+            .header("referer", "https://elsewhere/page")
+            .fails(403, "AccessDenied");
+    }
+}
+
+#[test]
+fn accounts_from_minio_keep_their_secrets_and_gain_no_rights() {
+    let (cluster, s3) = start(&[]);
+    ["homes", "logs"].iter().for_each(|name| s3.create_bucket(name));
+    put(&s3, "/logs/k", "bytes");
+    let import = |policies, options: &[&str]| {
+        let archive = export(&cluster.scratch("iam.zip"), policies);
+        let outcome = s3.keys().args(["import", "--json"]).arg(archive).args(options).run();
+        // Bob's denial cannot be enforced.
+        assert_eq!(outcome.code(), 2, "{outcome}");
+        let report = serde_json::Deserializer::from_slice(&outcome.stdout)
+            .into_iter::<Value>()
+            .next();
+        let keys = report.unwrap().unwrap()["keys"].as_array().unwrap().clone();
+        assert!(
+            keys[1]["notes"][0].as_str().unwrap().contains("ExistingObjectTag"),
+            "{outcome}"
+        );
+        Vec::from_iter(keys.iter().map(|key| key["action"].as_str().unwrap().to_owned())).join(", ")
+    };
+    let key = |id: &str, secret: &str| Key {
+        id: id.to_owned(),
+        secret: secret.to_owned(),
+    };
+    let ann = &key("ann", "ann's \"secret\" \\ $1");
+    let [job, old, reader, stopped] = &["job", "old", "reader", "stopped"].map(|id| key(id, "service-secret"));
+    let planned = "add, omit, skip (disabled), add, add, add, skip (disabled), add, omit";
+    assert_eq!(import("home", &[]), planned);
+    s3.request("GET", "/").key(ann).fails(403, "InvalidAccessKeyId");
+    assert_eq!(import("home", &["--apply"]), planned);
+
+    assert_eq!(buckets(&s3, ann), ["data", "homes"]);
+    s3.request("PUT", "/data/k")
+        .header("x-amz-tagging", "a=b")
+        .key(ann)
+        .ok();
+    s3.request("GET", "/data?versions").key(ann).ok();
+    s3.request("PUT", "/homes/ann/k").key(job).ok();
+    s3.request("GET", "/homes/ann/k").key(reader).ok();
+    for (key, method, target) in [
+        (ann, "GET", "/logs/k"),
+        (ann, "DELETE", "/data/k"),
+        (job, "PUT", "/homes/job/k"),
+        (reader, "PUT", "/data/k"),
+        (&key("x-empty", "service-secret"), "GET", "/data/k"),
+        (reader, "GET", "/logs/k"),
+    ] {
+        s3.request(method, target).key(key).fails(403, "AccessDenied");
+    }
+    for refused in [old, stopped, &key("bob", "bobs-secret"), &key("off", "offs-secret")] {
+        s3.request("GET", "/data/k")
+            .key(refused)
+            .fails(403, "InvalidAccessKeyId");
+    }
+    let settings = s3.keys().args(["show", "ann", "--env"]).run().ok().stdout;
+    let script = format!(
+        "{}printf %s \"$AWS_SECRET_ACCESS_KEY\"",
+        String::from_utf8(settings).unwrap()
+    );
+    let printed = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();
+    assert_eq!(printed.stdout, ann.secret.as_bytes());
+
+    assert_eq!(import("home", &["--apply"]), planned.replace("add", "keep"));
+    assert_eq!(
+        import("", &["--apply"]),
+        planned.replacen("add", "update", 4).replace("add", "keep")
+    );
+    s3.request("PUT", "/homes/ann/k").key(job).fails(403, "AccessDenied");
+}
