@@ -13,7 +13,8 @@ use gabion_protocol::limits::PACKET_BYTES;
 
 use crate::machine;
 use crate::report::{Row, interleave, rotation};
-use crate::roofline::{self, Crc};
+use crate::roofline::{self, Work};
+use crate::wire::is_cluster_encrypted;
 
 /// How much is written or read, and where.
 #[derive(Debug, Clone, Args)]
@@ -94,6 +95,8 @@ pub(crate) struct Step {
     pub(crate) seconds: f64,
     /// CPU seconds of all processes that took part; `None` if they are not all known to be on this machine.
     pub(crate) cpu: Option<f64>,
+    /// The part of `cpu` that the client has used.
+    pub(crate) client_cpu: Option<f64>,
 }
 
 impl<'a> Bench<'a> {
@@ -135,6 +138,7 @@ impl<'a> Bench<'a> {
         Ok(Step {
             seconds: began.elapsed().as_secs_f64(),
             cpu: Some(machine::usage(std::process::id())?.cpu_seconds - own),
+            client_cpu: None,
         })
     }
 
@@ -150,22 +154,22 @@ impl<'a> Bench<'a> {
         Ok(Some(seconds))
     }
 
-    fn relay(&self, crc: Crc) -> Result<Step> {
+    fn relay(&self, work: Work) -> Result<Step> {
         for stream in 0..self.sizes.streams {
             (0..roofline::HOPS).try_for_each(|hop| remove(&roofline::stored(self.scratch.path(), stream, hop)))?;
         }
         self.prepare_write()?;
-        self.threads(|stream| roofline::write(&self.source, self.scratch.path(), stream, &self.pool, crc))
+        self.threads(|stream| roofline::write(&self.source, self.scratch.path(), stream, &self.pool, work))
     }
 
-    fn send_back(&self, crc: Crc) -> Result<Step> {
+    fn send_back(&self, work: Work) -> Result<Step> {
         let stored = |stream| roofline::stored(self.scratch.path(), stream, 0);
         if self.sizes.cold {
             (0..self.sizes.streams).try_for_each(|stream| roofline::make_cold(&stored(stream)))?;
         }
         self.remove_downloads()?;
         let has_spare_core = self.sizes.streams < std::thread::available_parallelism()?.get();
-        self.threads(|stream| roofline::read(&stored(stream), &self.local(stream), &self.pool, crc, has_spare_core))
+        self.threads(|stream| roofline::read(&stored(stream), &self.local(stream), &self.pool, work, has_spare_core))
     }
 
     fn local(&self, stream: usize) -> PathBuf {
@@ -193,7 +197,8 @@ impl<'a> Bench<'a> {
 
     /// Runs `step` once for each stream, all at the same time, each as a task of its own.
     async fn tasks<F: Future<Output = Result<()>> + Send + 'static>(&self, step: impl Fn(usize) -> F) -> Result<Step> {
-        let before = self.cpu()?;
+        let own = || anyhow::Ok(machine::usage(std::process::id())?.cpu_seconds);
+        let (before, own_before) = (self.cpu()?, own()?);
         let began = Instant::now();
         let mut tasks: tokio::task::JoinSet<_> = (0..self.sizes.streams).map(step).collect();
         while let Some(task) = tasks.join_next().await {
@@ -201,7 +206,12 @@ impl<'a> Bench<'a> {
         }
         let seconds = began.elapsed().as_secs_f64();
         let cpu = self.cpu()?.zip(before).map(|(after, before)| after - before);
-        Ok(Step { seconds, cpu })
+        let client_cpu = Some(own()? - own_before);
+        Ok(Step {
+            seconds,
+            cpu,
+            client_cpu,
+        })
     }
 
     pub(crate) async fn download(&self, client: &Client) -> Result<Step> {
@@ -245,23 +255,41 @@ const COLD_NEEDS_CLUSTER: &str =
 pub(crate) fn row(what: &str, bytes: u64, steps: &[Step], base: Option<&Row>) -> Row {
     let seconds = steps.iter().map(|step| step.seconds).collect();
     let cpu: Option<Vec<f64>> = steps.iter().map(|step| step.cpu).collect();
-    Row::new(what, bytes, seconds, base).with_cpu(cpu.as_deref(), base)
+    let client_cpu: Option<Vec<f64>> = steps.iter().map(|step| step.client_cpu).collect();
+    let mut row = Row::new(what, bytes, seconds, base).with_cpu(cpu.as_deref(), base);
+    row.client_cpu_per_gib = client_cpu.map(|seconds| row.per_gib(&seconds));
+    row
 }
 
-/// The two variants of each roofline. Gabion is the third competitor.
-const CRCS: [Crc; 2] = [Crc::Off, Crc::PerHop];
-/// The names of the roofline of writes, without and with CRCs.
-const RELAYS: [&str; 2] = ["relay ×3, O_DIRECT + fdatasync", "relay ×3 +crc"];
-/// The names of the roofline of reads, without and with CRCs.
-const SENDFILE: [&str; 2] = ["sendfile to a file", "sendfile +crc"];
+/// The variants of each roofline. The last one runs only if the cluster uses TLS.
+const WORKS: [Work; 3] = [Work::Nothing, Work::Crc, Work::CrcAndTls];
+/// The names of the variants for writes.
+const RELAYS: [&str; 3] = ["relay ×3, O_DIRECT + fdatasync", "relay ×3 +crc", "relay ×3 +crc +TLS"];
+/// The names of the variants for reads.
+const SENDFILE: [&str; 3] = ["sendfile to a file", "sendfile +crc", "send +crc +TLS"];
 
-/// Returns the rows of a roofline without and with CRCs, and of the step `what` compared with each.
-fn compared(roofline: [&str; 2], what: &str, bytes: u64, [off, per_hop, ours]: [Vec<Step>; 3]) -> Vec<Row> {
-    let off = row(roofline[0], bytes, &off, None);
-    let per_hop = row(roofline[1], bytes, &per_hop, None);
-    let to_off = row(what, bytes, &ours, Some(&off));
-    let to_crc = row(&format!("{what} +crc"), bytes, &ours, Some(&per_hop));
-    vec![off, per_hop, to_off, to_crc]
+/// Runs Gabion, which is `None`, in turns with the variants of a roofline. Returns the rows of those variants, and of the step `what`
+/// compared with each.
+async fn compare(
+    (roofline, what): ([&str; 3], &str),
+    bench: &Bench<'_>,
+    mut run: impl AsyncFnMut(Option<Work>) -> Result<Step>,
+) -> Result<Vec<Row>> {
+    let works = &WORKS[..2 + usize::from(is_cluster_encrypted())];
+    let mut steps = vec![Vec::new(); works.len() + 1];
+    for turn in (0..bench.sizes.rounds).flat_map(|round| rotation(round, works.len() + 1)) {
+        steps[turn].push(Box::pin(run(works.get(turn).copied())).await?);
+    }
+    let (ours, bytes) = (&steps[works.len()], bench.total());
+    let pair = |(variant, suffix): (usize, &str)| {
+        let base = row(roofline[variant], bytes, &steps[variant], None);
+        let own = row(&format!("{what}{suffix}"), bytes, ours, Some(&base));
+        [base, own]
+    };
+    let mut rows = Vec::from_iter((0..works.len()).zip(["", " +crc", " +crc +TLS"]).flat_map(pair));
+    // Scripts may rely on the first two rows being the rooflines.
+    rows.swap(1, 2);
+    Ok(rows)
 }
 
 /// Returns a generator of random numbers, which are the same for the same `seed`: xorshift.
@@ -310,10 +338,10 @@ pub(crate) fn on_threads<E: Send>(count: usize, work: &(dyn Fn(usize) -> Result<
 /// Measures the roofline alone: relays and `sendfile`, without and with CRCs on each hop.
 pub(crate) async fn roofline(sizes: &Sizes) -> Result<Vec<Row>> {
     let bench = Bench::new(sizes)?;
-    let relays: [_; 2] = interleave(sizes.rounds, async |turn| bench.relay(CRCS[turn])).await?;
+    let relays: [_; 2] = interleave(sizes.rounds, async |turn| bench.relay(WORKS[turn])).await?;
     // This is not timed: it loads the stored files into the page cache.
-    bench.send_back(Crc::Off)?;
-    let sent: [_; 2] = interleave(sizes.rounds, async |turn| bench.send_back(CRCS[turn])).await?;
+    bench.send_back(Work::Nothing)?;
+    let sent: [_; 2] = interleave(sizes.rounds, async |turn| bench.send_back(WORKS[turn])).await?;
     let named = RELAYS.iter().zip(relays).chain(SENDFILE.iter().zip(sent));
     let rows = named.map(|(name, steps)| row(name, bench.total(), &steps, None));
     Ok(rows.collect())
@@ -322,35 +350,31 @@ pub(crate) async fn roofline(sizes: &Sizes) -> Result<Vec<Row>> {
 /// Measures uploads, compared with the relays.
 pub(crate) async fn write(client: &Client, sizes: &Sizes) -> Result<Vec<Row>> {
     let bench = Bench::new(sizes)?;
-    let mut seconds: [Vec<Step>; 3] = Default::default();
-    for round in 0..sizes.rounds {
-        for turn in rotation(round, seconds.len()) {
-            seconds[turn].push(match CRCS.get(turn) {
-                Some(crc) => bench.relay(*crc)?,
-                None => bench.upload(client).await?,
-            });
+    let run = async |work| match work {
+        Some(work) => bench.relay(work),
+        None => {
+            let step = bench.upload(client).await?;
+            bench.remove_remote(client).await.map(|()| step)
         }
-        bench.remove_remote(client).await?;
-    }
-    Ok(compared(RELAYS, "gabion upload, to relay", bench.total(), seconds))
+    };
+    compare((RELAYS, "gabion upload, to relay"), &bench, run).await
 }
 
 /// Measures downloads, compared with `sendfile`.
 pub(crate) async fn read(client: &Client, sizes: &Sizes) -> Result<Vec<Row>> {
     ensure!(!sizes.cold || sizes.cluster.is_some(), COLD_NEEDS_CLUSTER);
     let bench = Bench::new(sizes)?;
-    bench.relay(Crc::Off)?;
+    bench.relay(Work::Nothing)?;
     bench.upload(client).await?;
     // One round is not timed, so that the first timed one is as warm as the last.
-    bench.send_back(Crc::Off)?;
+    bench.send_back(Work::Nothing)?;
     bench.download(client).await?;
-    let run = async |turn: usize| match CRCS.get(turn) {
-        Some(crc) => bench.send_back(*crc),
+    let run = async |work| match work {
+        Some(work) => bench.send_back(work),
         None => bench.download(client).await,
     };
-    let steps = interleave(sizes.rounds, run).await?;
-    bench.remove_remote(client).await?;
-    Ok(compared(SENDFILE, "gabion download, to sendfile", bench.total(), steps))
+    let rows = compare((SENDFILE, "gabion download, to sendfile"), &bench, run).await?;
+    bench.remove_remote(client).await.map(|()| rows)
 }
 
 /// Compares clients that differ only in how many reads of one download they have in flight. Ratios are to a single read.

@@ -27,6 +27,7 @@
 //! | [`nodes`] | finding, killing and starting the processes of a cluster |
 //! | [`faults`] | killing a chunkserver, and waiting for the cluster to recover |
 //! | [`files`] | the directories and files that the benchmarks create in the cluster |
+//! | [`wire`] | the connections of the roofline, with or without TLS |
 //! | [`wait`] | polling with a time limit |
 //! | [`rates`] | many clients at once, each operation timed |
 //! | [`failover`] | stalls of a writer and a reader while processes are killed, stopped or cut off |
@@ -62,6 +63,7 @@ mod snapshots;
 mod teams;
 mod tls;
 mod wait;
+mod wire;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -111,6 +113,9 @@ struct Arguments {
     /// Use a temporary cluster in the current directory; 3x4 means three masters and four chunkservers
     #[arg(long, value_name = "3x3", global = true)]
     local: Option<local::Shape>,
+    /// Turn TLS on in the temporary cluster of --local; write, read and random then compare with a baseline that uses TLS too
+    #[arg(long, requires = "local", global = true)]
+    tls: bool,
     /// The script that creates clusters and starts their nodes; outside a source checkout, gabion-local is used instead
     #[arg(long, default_value = nodes::DEFAULT_SCRIPT, global = true)]
     script: PathBuf,
@@ -268,8 +273,10 @@ async fn run(arguments: &Arguments) -> Result<ExitCode> {
             // With `all` and `fleet`, each measurement makes a cluster for itself.
             Some(shape) if !matches!(arguments.what, Benchmark::All(_) | Benchmark::Fleet(_)) => {
                 let cuts = matches!(&arguments.what, Benchmark::Failover(faults) if faults.fault == Fault::Cut);
-                local::run(shape, cuts, &arguments.script).await
+                let flags = [cuts.then_some("--hosts"), arguments.tls.then_some("--tls")];
+                local::run(shape, &Vec::from_iter(flags.into_iter().flatten()), &arguments.script).await
             }
+            Some(_) if arguments.tls => anyhow::bail!("--tls does not work with `all` or `fleet`"),
             _ => measure(arguments).await.map(|()| ExitCode::SUCCESS),
         }
     };

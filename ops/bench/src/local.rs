@@ -62,18 +62,18 @@ impl std::str::FromStr for Shape {
 }
 
 /// Makes a cluster, runs the rest of the command line against it in a child process, and returns the child's exit code.
-/// With `own_addresses`, each node has an address of its own, so that its packets can be dropped.
-pub(crate) async fn run(shape: Shape, own_addresses: bool, script: &Path) -> Result<ExitCode> {
+/// The `flags` are those of `ops/cluster up`. With `--hosts`, each node has an address of its own, so that its packets can be dropped.
+pub(crate) async fn run(shape: Shape, flags: &[&str], script: &Path) -> Result<ExitCode> {
     let dir = std::env::current_dir()?.join(format!("gabion-bench-cluster-{}", std::process::id()));
     let nodes = Nodes::new(&dir, script);
-    if own_addresses && nodes.is_gabion_local() {
+    if flags.contains(&"--hosts") && nodes.is_gabion_local() {
         bail!(
             "gabion-local cannot cut nodes off from the network; run this benchmark in a source checkout, or pass the \
              path of ops/cluster with --script"
         );
     }
     let cluster = Local(nodes);
-    cluster.up(shape, own_addresses)?;
+    cluster.up(shape, flags)?;
     // The output of `ops/cluster env` is quoted for a shell, so a shell must evaluate it.
     let mut command = Command::new("bash");
     command
@@ -149,12 +149,12 @@ impl Local {
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
-    fn up(&self, shape: Shape, own_addresses: bool) -> Result<()> {
+    fn up(&self, shape: Shape, flags: &[&str]) -> Result<()> {
         let (masters, chunkservers) = (shape.masters.to_string(), shape.chunkservers.to_string());
         let port = free_base_port()?.to_string();
         let mut words = vec!["up", "--masters", &masters, "--chunkservers", &chunkservers];
         words.extend(["--base-port", &port]);
-        words.extend(own_addresses.then_some("--hosts"));
+        words.extend(flags);
         self.script(&words)?;
         Ok(())
     }
@@ -183,13 +183,13 @@ fn free_base_port() -> Result<u16> {
         .context("cannot find free ports for the temporary cluster")
 }
 
-/// Returns the command line for the child: all of it except `--local` and its value.
+/// Returns the command line for the child: all of it except the options for the temporary cluster.
 fn without_local(mut words: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let mut kept = Vec::new();
     while let Some(word) = words.next() {
         match word.to_str() {
             Some("--local") => drop(words.next()),
-            Some(text) if text.starts_with("--local=") => {}
+            Some(text) if text.starts_with("--local=") || text == "--tls" => {}
             _ => kept.push(word),
         }
     }
@@ -202,7 +202,7 @@ mod tests {
 
     #[test]
     fn the_child_gets_all_but_local() {
-        let words = ["--local", "3x3", "write", "--local=1x2", "--size", "1MiB"];
+        let words = ["--local", "3x3", "write", "--local=1x2", "--tls", "--size", "1MiB"];
         let kept = without_local(words.into_iter().map(OsString::from));
         assert_eq!(kept, ["write", "--size", "1MiB"]);
         let shape: Shape = "3x4".parse().unwrap();

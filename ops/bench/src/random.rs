@@ -2,6 +2,7 @@
 //!
 //! The roofline has a thread and a connection for each read in flight: it requests a range, and the other end sends it
 //! from a file in the page cache, and the reader computes its CRCs. Both measurements read the same ranges in the same order.
+//! If the cluster uses TLS, so does the roofline.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -20,7 +21,8 @@ use crate::data;
 use crate::machine;
 use crate::rates::share;
 use crate::report::{Row, interleave};
-use crate::roofline::{Crc, send_range};
+use crate::roofline::{Work, send_range};
+use crate::wire::{Wire, is_cluster_encrypted};
 
 /// The roofline copies ranges up to this length, as a chunkserver does.
 const COPY_BYTES_MAX: usize = 16 << 10;
@@ -78,13 +80,23 @@ async fn rounds(client: &Client, arguments: &Random, source: &Path, path: &FsPat
     while whole.next().await?.is_some() {}
     machine::warm(source)?;
     let offsets: Arc<[u64]> = offsets(arguments).into();
+    let work = if is_cluster_encrypted() {
+        Work::CrcAndTls
+    } else {
+        Work::Crc
+    };
     let run = async |turn| match turn {
-        0 => roofline(source, &offsets, arguments),
+        0 => roofline(source, &offsets, arguments, work),
         _ => gabion(&file, &offsets, arguments).await,
     };
     let [bare, ours] = interleave(arguments.rounds, run).await?;
     let total = arguments.range.0 * arguments.count as u64;
-    let bare = Row::new("sendfile + loopback TCP +crc", total, bare, None);
+    let name = if work.encrypts() {
+        "loopback TCP +crc +TLS"
+    } else {
+        "sendfile + loopback TCP +crc"
+    };
+    let bare = Row::new(name, total, bare, None);
     let ours = Row::new("gabion range reads, verified", total, ours, Some(&bare));
     Ok(vec![bare, ours])
 }
@@ -100,7 +112,7 @@ fn offsets(arguments: &Random) -> Vec<u64> {
     (0..arguments.count).map(|_| next()).collect()
 }
 
-fn roofline(source: &Path, offsets: &[u64], arguments: &Random) -> Result<f64> {
+fn roofline(source: &Path, offsets: &[u64], arguments: &Random, work: Work) -> Result<f64> {
     let range = usize::try_from(arguments.range.0)?;
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let address = listener.local_addr()?;
@@ -111,9 +123,9 @@ fn roofline(source: &Path, offsets: &[u64], arguments: &Random) -> Result<f64> {
         for _ in 0..arguments.in_flight {
             let client = TcpStream::connect(address).context("cannot open a loopback connection")?;
             let server = listener.accept()?.0;
-            threads.push(scope.spawn(move || serve(server, source, range)));
+            threads.push(scope.spawn(move || serve(Wire::accepted(server, work.encrypts())?, source, range)));
             let next = &next;
-            threads.push(scope.spawn(move || ask(client, next, offsets, range)));
+            threads.push(scope.spawn(move || ask(Wire::dialed(client, work.encrypts())?, next, offsets, range)));
         }
         threads
             .into_iter()
@@ -122,8 +134,7 @@ fn roofline(source: &Path, offsets: &[u64], arguments: &Random) -> Result<f64> {
     Ok(began.elapsed().as_secs_f64())
 }
 
-fn serve(mut socket: TcpStream, source: &Path, range: usize) -> Result<()> {
-    socket.set_nodelay(true)?;
+fn serve(mut socket: Wire, source: &Path, range: usize) -> Result<()> {
     let file = File::open(source)?;
     let (mut offset, mut buffer) = ([0; 8], vec![0; range]);
     loop {
@@ -132,22 +143,22 @@ fn serve(mut socket: TcpStream, source: &Path, range: usize) -> Result<()> {
             Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => return Ok(()),
             Err(error) => return Err(error.into()),
         }
+        let start = u64::from_be_bytes(offset);
         if range > COPY_BYTES_MAX {
-            send_range(&socket, &file, u64::from_be_bytes(offset), range as u64)?;
+            send_range(&mut socket, &file, start..start + range as u64, &mut buffer)?;
         } else {
-            file.read_exact_at(&mut buffer, u64::from_be_bytes(offset))?;
+            file.read_exact_at(&mut buffer, start)?;
             socket.write_all(&buffer)?;
         }
     }
 }
 
-fn ask(mut socket: TcpStream, next: &AtomicUsize, offsets: &[u64], range: usize) -> Result<()> {
-    socket.set_nodelay(true)?;
+fn ask(mut socket: Wire, next: &AtomicUsize, offsets: &[u64], range: usize) -> Result<()> {
     let mut buffer = vec![0; range];
     while let Some(offset) = offsets.get(next.fetch_add(1, Ordering::Relaxed)) {
         socket.write_all(&offset.to_be_bytes())?;
         socket.read_exact(&mut buffer)?;
-        Crc::PerHop.pass(&buffer);
+        Work::Crc.pass(&buffer);
     }
     Ok(())
 }

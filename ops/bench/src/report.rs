@@ -23,6 +23,8 @@ pub(crate) struct Row {
     pub(crate) cpu_per_gib: Option<f64>,
     /// `cpu_per_gib` over that of the step it is compared with: 1 is equal, more uses more CPU.
     pub(crate) cpu_ratio: Option<f64>,
+    /// The part of `cpu_per_gib` that the client has used.
+    pub(crate) client_cpu_per_gib: Option<f64>,
 }
 
 /// The lower and upper quartile of a ratio.
@@ -78,13 +80,18 @@ impl Row {
             spread,
             cpu_per_gib: None,
             cpu_ratio: None,
+            client_cpu_per_gib: None,
         }
+    }
+
+    /// Returns the median of the `seconds` of each round, for each GiB.
+    pub(crate) fn per_gib(&self, seconds: &[f64]) -> f64 {
+        median(seconds) / (self.bytes as f64 / f64::from(1 << 30))
     }
 
     /// Returns the row with the CPU seconds of each round, compared with those of `base`.
     pub(crate) fn with_cpu(mut self, cpu: Option<&[f64]>, base: Option<&Self>) -> Self {
-        let gib = self.bytes as f64 / f64::from(1 << 30);
-        self.cpu_per_gib = cpu.map(|seconds| median(seconds) / gib);
+        self.cpu_per_gib = cpu.map(|seconds| self.per_gib(seconds));
         let of_base = base.and_then(|base| base.cpu_per_gib);
         self.cpu_ratio = self.cpu_per_gib.zip(of_base).map(|(own, base)| own / base);
         self
@@ -121,6 +128,7 @@ pub(crate) fn throughput(rows: &[Row]) -> String {
         })
         .numbers("cpu s/GiB", |row| optional(row.cpu_per_gib))
         .numbers("cpu ratio", |row| optional(row.cpu_ratio))
+        .numbers("client's s/GiB", |row| optional(row.client_cpu_per_gib))
         .text()
 }
 

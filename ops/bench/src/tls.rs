@@ -58,6 +58,7 @@ async fn measure(bench: &Bench<'_>, count: u64) -> Result<[Step; STEPS.len()]> {
     let [put, get] = [0, 1].map(|step| Step {
         seconds: rates[step].seconds,
         cpu: None,
+        client_cpu: None,
     });
     Ok([upload, download, put, get])
 }
