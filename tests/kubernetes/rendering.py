@@ -27,6 +27,15 @@ class Rendering(unittest.TestCase):
     def test_other_spellings_still_work(self):
         render({"global.a": 1, "master.replicas": "3", "master.resources": None, "backup.size": 1000, "x-anchor": {}})
 
+    def test_the_mounts_of_a_node_get_its_disk_cache(self):
+        self.assertNotIn("GABION_DISK_CACHE", str(render({})))
+        node = render({"driver.diskCache.hostPath": "/nvme", "driver.diskCache.size": "2TiB"})["DaemonSet/g-node"]
+        variables = {variable["name"]: variable.get("value") for variable in container(node)["env"]}
+        mounts = {mount["mountPath"]: mount["name"] for mount in container(node)["volumeMounts"]}
+        paths = {volume["name"]: volume["hostPath"]["path"] for volume in pod(node)["volumes"]}
+        self.assertEqual(paths[mounts[variables["GABION_DISK_CACHE"]]], "/nvme")
+        self.assertEqual(variables["GABION_DISK_CACHE_SIZE"], "2TiB")
+
     def test_the_node_service_holds_a_mount_as_long_as_the_keeper_does(self):
         self.assertIn("--keep-for=2h", words(render({"driver.keepFor": "2h"})["DaemonSet/g-node"]))
 
