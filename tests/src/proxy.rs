@@ -456,38 +456,38 @@ impl Wire {
     }
 }
 
-/// Forwards what comes to `listen` to `target`, and flips one bit in every `every` bytes of each direction of each
-/// connection. Gives the count of bits flipped so far.
+/// Forwards what comes to `listen` to `target`, and flips one bit in every `every` bytes of each direction. All
+/// connections count together, because a client spreads a transfer over several. Returns the number of bits flipped so far.
 ///
 /// # Panics
 /// If it cannot listen there.
 pub fn flip_bits(runtime: &Runtime, listen: &str, target: &str, every: u64) -> Arc<AtomicU64> {
     let flipped = Arc::new(AtomicU64::new(0));
-    let counter = Arc::clone(&flipped);
+    let (counter, passed) = (Arc::clone(&flipped), Arc::<[AtomicU64; 2]>::default());
     stand_before(runtime, listen, target, move |client, server| {
-        let counter = Arc::clone(&counter);
+        let (counter, passed) = (Arc::clone(&counter), Arc::clone(&passed));
         async move {
             let (client_read, client_write) = client.into_split();
             let (server_read, server_write) = server.into_split();
             tokio::select! {
-                () = damage(client_read, server_write, every, &counter) => {}
-                () = damage(server_read, client_write, every, &counter) => {}
+                () = damage(client_read, server_write, every, &passed[0], &counter) => {}
+                () = damage(server_read, client_write, every, &passed[1], &counter) => {}
             }
         }
     });
     flipped
 }
 
-async fn damage(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, every: u64, flipped: &AtomicU64) {
-    let (mut buffer, mut passed) = (vec![0; 64 << 10], 0);
+async fn damage(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, every: u64, passed: &AtomicU64, flipped: &AtomicU64) {
+    let mut buffer = vec![0; 64 << 10];
     while let Ok(read @ 1..) = from.read(&mut buffer).await {
         let bytes = &mut buffer[..read];
-        let next = (passed / every + 1) * every;
-        if next < passed + read as u64 {
-            bytes[(next - passed) as usize] ^= 4;
+        let before = passed.fetch_add(read as u64, Ordering::Relaxed);
+        let next = before.max(1).next_multiple_of(every);
+        if next < before + read as u64 {
+            bytes[(next - before) as usize] ^= 4;
             flipped.fetch_add(1, Ordering::Relaxed);
         }
-        passed += read as u64;
         if to.write_all(bytes).await.is_err() {
             return;
         }

@@ -238,7 +238,7 @@ fn bits_that_flip_on_the_wire() {
     cluster.start_all();
     cluster.wait_ready();
     let flips = || flipped.load(std::sync::atomic::Ordering::Relaxed);
-    // With three servers every chain includes the victim, and no chunk of this size reaches it intact.
+    // With three servers every chain includes the victim, and a file of this size cannot reach it intact.
     for seed in 0..scaled(2, 10) {
         let (bytes, remote) = (content::bytes(seed, 24 * MIB), format!("/f{seed}"));
         let before = flips();

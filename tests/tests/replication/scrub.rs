@@ -290,7 +290,6 @@ fn good_copies_that_readers_report_are_cleared() {
         "a reader reported a replica and its server cleared it",
         DEADLINE,
         || {
-            // One connection to each server, so that enough bytes pass.
             let got = cluster.gabion().arg("cat").args(&paths).run().ok();
             assert!(got.stdout == all, "wrong bytes were served");
             cleared(&cluster).then_some(())
