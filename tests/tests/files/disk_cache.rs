@@ -48,6 +48,18 @@ impl Setup {
         assert!(content::same(&copy, expected));
     }
 
+    /// Returns the file of the one chunk that is cached.
+    fn only_entry(&self) -> PathBuf {
+        let inside = |path: PathBuf| {
+            std::fs::read_dir(path)
+                .into_iter()
+                .flatten()
+                .map(|it| it.unwrap().path())
+        };
+        let mut entries = inside(self.cache.path().to_owned()).flat_map(inside).flat_map(inside);
+        entries.next().unwrap()
+    }
+
     fn cached_bytes(&self, path: &str) -> u64 {
         let status = self.gabion("cache status -o json").arg(path).run().ok().json();
         status["cached_bytes"].as_u64().unwrap()
@@ -102,17 +114,7 @@ fn a_wrong_chunk_with_matching_checksums_is_dropped_and_blames_no_server() {
     let setup = Setup::new();
     let source = setup.upload("/d/f", 1, 1000);
     setup.gabion("cache warm /d/f").run().ok();
-    let inside = |path: PathBuf| {
-        std::fs::read_dir(path)
-            .into_iter()
-            .flatten()
-            .map(|it| it.unwrap().path())
-    };
-    let entry = inside(setup.cache.path().to_owned())
-        .flat_map(inside)
-        .flat_map(inside)
-        .next()
-        .unwrap();
+    let entry = setup.only_entry();
     let (stored, wrong) = (std::fs::read(&entry).unwrap(), content::bytes(2, 1000));
     let crc = gabion_protocol::checksum::crc;
     let checksum = u32::from_le_bytes(stored[..4].try_into().unwrap()) ^ crc(&stored[4..]) ^ crc(&wrong);
@@ -121,6 +123,19 @@ fn a_wrong_chunk_with_matching_checksums_is_dropped_and_blames_no_server() {
     setup.assert_content("/d/f", &source);
     assert!(!entry.exists());
     setup.cluster.assert_undamaged();
+}
+
+#[test]
+fn a_cache_that_hangs_fails_no_read_and_lets_the_command_end() {
+    let setup = Setup::new();
+    let source = setup.upload("/d/f", 1, 1000);
+    setup.gabion("cache warm /d/f").run().ok();
+    // Opening a named pipe for reading blocks until it has a writer.
+    let entry = setup.only_entry();
+    std::fs::remove_file(&entry).unwrap();
+    let made = std::process::Command::new("mkfifo").arg(&entry).status();
+    assert!(made.unwrap().success());
+    setup.assert_content("/d/f", &source);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! What the sites report when a mirror stops protecting its files, and how they repair each other.
 
+use gabion_tests::command::Tool;
 use gabion_tests::damage::{chunk_files, flip_bit};
 use gabion_tests::{DEADLINE, MIB, content, until};
 
@@ -92,4 +93,24 @@ fn each_site_repairs_its_lost_files_from_the_other() {
     assert!(plan.text().contains("repair 1 damaged file"), "{plan}");
     first.mirror(&second, "failback projects --apply").run().ok();
     assert!(first.read("file") == bytes);
+}
+
+/// A cached copy would hide that the source has lost a chunk.
+#[test]
+fn a_mirror_bypasses_the_disk_cache() {
+    let (source, target) = Site::pair(small().start(), small().start());
+    source.put("f", b"content");
+    // The cache would stay empty on a disk that is nearly full.
+    let cache = tempfile::TempDir::new_in("/dev/shm").unwrap();
+    let with_cache = |tool: Tool| {
+        let tool = tool.env("GABION_DISK_CACHE", cache.path());
+        tool.env("GABION_DISK_CACHE_SIZE", "64MiB").run().ok()
+    };
+    let cached_bytes = || with_cache(source.gabion("cache status -o json /projects/f")).json()["cached_bytes"].take();
+
+    with_cache(target.mirror(&source, "run projects --once"));
+    assert_eq!(target.read("f"), b"content");
+    assert_eq!(cached_bytes(), 0);
+    with_cache(source.gabion("cat /projects/f"));
+    assert_eq!(cached_bytes(), 7);
 }
