@@ -40,6 +40,17 @@ override_libc! {
         open(path, flags, mode)
     }
 
+    fn openat(directory: c_int, path: *const c_char, flags: c_int, mode: c_uint) -> c_int {
+        // Files that are opened this way are not on a simulated disk. An entry may be left over from an earlier use of the number.
+        let fd = openat::real(directory, path, flags, mode);
+        closed(fd);
+        fd
+    }
+
+    fn openat64(directory: c_int, path: *const c_char, flags: c_int, mode: c_uint) -> c_int {
+        openat(directory, path, flags, mode)
+    }
+
     fn pread(fd: c_int, buffer: *mut c_void, length: usize, offset: i64) -> isize {
         read(fd, || pread::real(fd, buffer, length, offset))
     }
