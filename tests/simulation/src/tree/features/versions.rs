@@ -146,11 +146,21 @@ impl Versions {
             self.audit(tree)
         );
         let (versions, mut possible) = (self.audit(tree).await, Vec::new());
-        for content in [first, second].into_iter().flatten() {
+        let mut without_file = tree.image.clone();
+        without_file.0.remove(file);
+        for (own, other) in [(&first, &second), (&second, &first)] {
+            let Some(Uploaded { content, .. }) = own.clone() else {
+                continue;
+            };
             let count = versions.iter().filter(|(_, other)| *other == content).count();
             assert_eq!(count, 1, "an upload must leave exactly one version");
             tree.written += content.len() as u64;
-            possible.extend(Action::Upload(content).at(file).states(&tree.image, 0));
+            let call = Action::Upload(content).at(file);
+            possible.extend(call.states(&tree.image, 0));
+            // An upload that finds the file removed creates a new one, which does not keep the owner.
+            if other.as_ref().is_some_and(|other| other.was_removed) {
+                possible.extend(call.states(&without_file, 0));
+            }
         }
         if !possible.is_empty() {
             tree.image = tree.site.observe().await;
@@ -160,11 +170,19 @@ impl Versions {
     }
 }
 
-/// Returns the uploaded content, unless it exceeds the quota. Sometimes it also removes the file, and undoes that.
-async fn upload(client: &Client, file: &str) -> Option<Bytes> {
+#[derive(Clone)]
+struct Uploaded {
+    content: Bytes,
+    /// Whether the client then removed the file for a moment.
+    was_removed: bool,
+}
+
+/// Returns what was uploaded, unless it exceeds the quota. Sometimes it also removes the file, and undoes that.
+async fn upload(client: &Client, file: &str) -> Option<Uploaded> {
     let (content, path, names, options) = (new_content(), at(file), client.at(Ino::ROOT), ChangeOptions::default);
     let is_stored = must(async || is_accepted(put(client, &path, &content).await, ErrorCode::QuotaExceeded)).await;
-    if is_stored && one_in(3) {
+    let was_removed = is_stored && one_in(3);
+    if was_removed {
         match insist(async || names.add_delete_marker(&path, options()).await).await {
             Ok(marker) => {
                 let id = marker.version_info().expect("a marker is a version").id();
@@ -174,5 +192,5 @@ async fn upload(client: &Client, file: &str) -> Option<Bytes> {
             Err(error) => assert_eq!(error.code(), ErrorCode::QuotaExceeded, "{error}"),
         }
     }
-    is_stored.then_some(content)
+    is_stored.then_some(Uploaded { content, was_removed })
 }
