@@ -198,7 +198,7 @@ impl Peers {
             return;
         };
         peer.lanes.for_each(|slot, _| {
-            // If the slot is locked, another caller is connecting anew already.
+            // If the slot is locked, another caller is already reconnecting.
             if let Ok(mut slot) = slot.try_lock() {
                 slot.connection.take_if(|kept| kept.is_same(connection));
             }
