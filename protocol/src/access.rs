@@ -154,6 +154,40 @@ impl Rights {
         reaches.max().unwrap_or(Reach::Outside)
     }
 
+    /// Returns the part of these rights that `limit` allows too.
+    #[must_use]
+    pub fn within(mut self, limit: &Self) -> Self {
+        let is_present = |grant: &&DirectoryGrant| history_of(&grant.path).is_none();
+        let mut common = Vec::from_iter(self.grants.iter().filter_map(|grant| {
+            let directory = history_of(&grant.path)?;
+            let is_allowed =
+                limit.allows(Right::Read, &FsPath::root()) || limit.history_reach(&directory) == Reach::Inside;
+            is_allowed.then(|| grant.clone())
+        }));
+        for own in self.grants.iter().filter(is_present) {
+            for other in limit.grants.iter().filter(is_present) {
+                let path = match (own.path.holds(&other.path), other.path.holds(&own.path)) {
+                    (true, _) => other.path.clone(),
+                    (false, true) => own.path.clone(),
+                    (false, false) => continue,
+                };
+                let right = own.right.min(other.right);
+                common.push(DirectoryGrant { path, right });
+            }
+        }
+        self.grants = common;
+        self.sorted()
+    }
+
+    /// Returns these rights with their grants in order, and only the highest right on each path.
+    #[must_use]
+    pub fn sorted(mut self) -> Self {
+        self.grants
+            .sort_by(|one, other| one.path.cmp(&other.path).then(other.right.cmp(&one.right)));
+        self.grants.dedup_by(|later, first| later.path == first.path);
+        self
+    }
+
     /// Returns the names in the directory `ancestor` that lead to granted directories.
     #[must_use]
     pub fn names_below(&self, ancestor: &FsPath) -> BTreeSet<&str> {

@@ -134,6 +134,8 @@ features! {
         FolderLocks,
         /// The leader computes by how much the quotas let a file grow.
         GrowthLeft,
+        /// A version can be created with the time that it had in another store.
+        ImportedVersions,
         /// An S3 access key can have a policy of its own, and an expiry date.
         KeyPolicies,
         /// Mirrors record their failures, repair lost data, roll back without copying, and work with a key that can only read the
@@ -158,6 +160,8 @@ features! {
         SharedTables,
         /// The leader reports the load of each key, and operators can limit it. Servers tell how long they have worked for a connection.
         Shares,
+        /// A client key can sign people in, who then have the grants of their groups.
+        SignIn,
         /// The masters list quotas, account for the space in use, and keep its history.
         SpaceAccounting,
         /// The leader tells SSDs from hard disks, and directories can have storage policies.

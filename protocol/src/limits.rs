@@ -211,6 +211,8 @@ pub const MUTE_MS_MAX: u64 = 30 * 24 * 60 * 60 * 1000;
 pub const GRANTS_MAX: usize = 64;
 /// Bytes of the paths of one key's grants together **[format]**: several keys must fit one message.
 pub const GRANT_PATH_BYTES_MAX: usize = 32 << 10;
+/// Groups that one sign-in can name **[format]**.
+pub const SIGN_IN_GROUPS_MAX: usize = 1000;
 /// Bytes of a key's name: every handshake carries it.
 pub const KEY_NAME_BYTES_MAX: usize = 64;
 /// Keys that one command changes **[format]**.

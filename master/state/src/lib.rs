@@ -172,6 +172,7 @@ pub fn apply(batch: &mut Batch<'_>, at: LogAt, command: &Command) -> Result<Repl
         Command::DamageFound { server, found } => servers::damage_found(tx, *server, found),
         Command::DamageCleared { server, intact } => servers::damage_cleared(tx, *server, intact),
         Command::RecordEvent { event, change } => events::record(tx, event, change),
+        Command::SetGroups { person, groups } => access::delegates::set_groups(tx, person, groups),
         Command::Recovery(step) => recovery::run(tx, step),
         Command::ChangeSetting { update, event } => settings::change(tx, update, event),
         Command::LimitRetention {

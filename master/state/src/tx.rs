@@ -102,6 +102,8 @@ pub struct Tx<'b> {
     pub(super) applies_permissions: bool,
     /// Whether the command only removes entries. Its delete markers may then exceed a quota.
     pub(super) is_removal: bool,
+    /// The original of the version that the current edit creates, if that is imported.
+    pub(super) original: Option<crate::versions::imports::Original>,
     /// Whether the changes only serve a prediction, and will be dropped. Copies then need no extents.
     pub(super) is_trial: bool,
     /// Whether the command moves extents to a chunk with the same bytes. Snapshots then see the new extents instead of the old ones.
@@ -123,6 +125,7 @@ impl<'b> Tx<'b> {
             is_verbatim: false,
             applies_permissions: false,
             is_removal: false,
+            original: None,
             is_trial: false,
             is_repair: false,
             batch: Batch::new(base),

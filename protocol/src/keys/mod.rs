@@ -10,6 +10,7 @@
 //! Invariants: keys never appear in `Debug`, logs or arguments; MACs are compared in constant time; each use of a key
 //! has its own label, so that a MAC made for one purpose never serves another **[format]**.
 
+mod delegate;
 mod file;
 mod guest;
 
@@ -23,6 +24,7 @@ use crate::error::{ErrorCode, WireError};
 use crate::ids::{ClusterId, ServerId, StateTime, Timeline};
 use crate::messages::encode;
 
+pub use delegate::{Delegate, split_delegate};
 pub use file::{KeyFile, KeyFileError, KeyOwner, RootKey};
 pub use guest::{GUEST_ROOT, Secret, guest_tag, split_guest};
 

@@ -4,6 +4,7 @@
 //! beside an ACL is [narrowed](Acl::narrowed_mode). A program that ignores or drops the ACL therefore never widens access.
 
 mod acl;
+mod check;
 mod linux;
 mod new_mode;
 #[cfg(test)]
@@ -11,6 +12,7 @@ mod tests;
 mod text;
 
 pub use acl::{Acl, Class};
+pub use check::{Account, READ, SEARCH, WRITE};
 pub use linux::{LINUX_ACCESS_ACL, LINUX_DEFAULT_ACL};
 pub use new_mode::{NewMode, OverFile};
 pub use text::{ACL_BYTES_MAX, AclError};

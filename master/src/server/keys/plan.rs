@@ -1,14 +1,14 @@
 //! Describes a change to keys before it is made: what it does, and what the operator may not expect.
 
 use gabion_protocol::access::{DirectoryGrant, history_of};
-use gabion_protocol::keys::{Identity, Role};
+use gabion_protocol::keys::{Identity, Role, split_delegate};
 use gabion_protocol::limits::HEALTH_TEXT_BYTES_MAX;
 use gabion_protocol::messages::master::{DefaultAccess, KeyChange, KeyInfo, KeyPlan, SnapshotAfter, SnapshotInfo};
 use gabion_protocol::path::FsPath;
 use gabion_protocol::text::{count, cut};
 
 use gabion_state::access::changes::KeyEffect;
-use gabion_state::access::keys;
+use gabion_state::access::keys::{self, Standing};
 use gabion_state::key::{self, Key as _, KeyRestriction, TrashPathKey};
 use gabion_state::read::{self, ReadError};
 use gabion_state::rows::{Rows, RowsError};
@@ -52,7 +52,11 @@ pub(super) fn describe(rows: &dyn Rows, by: &Identity, change: &KeyChange) -> Re
     for KeyEffect { holder, old, new } in &effects {
         let name = &holder.id;
         let namesakes = keys::namesakes(rows, holder)?;
-        if namesakes.is_empty() && !(holder.is_guest() && *old != KeyRestriction::default()) {
+        if let Some((issuer, _)) = split_delegate(name) {
+            let (role, id) = (Role::Client, issuer.to_owned());
+            plan.warnings
+                .extend(delegated(rows, &Identity { role, id }, change, &known)?);
+        } else if namesakes.is_empty() && !(holder.is_guest() && *old != KeyRestriction::default()) {
             plan.warnings.extend(unused(holder, &known));
         }
         for guest in namesakes
@@ -75,7 +79,7 @@ pub(super) fn describe(rows: &dyn Rows, by: &Identity, change: &KeyChange) -> Re
                     Some(directory) => format!("{name} can read everything that {directory} has held, in the snapshots, the old versions and the trash of the directories above it"),
                     None => format!("{name} gets {right} access to {path}"),
                 });
-                if old.grants.is_none() && default == DefaultAccess::Full {
+                if old.grants.is_none() && default == DefaultAccess::Full && !holder.is_delegate() {
                     plan.warnings.push(format!(
                         "this is the first grant for {name}, who loses access to everything else"
                     ));
@@ -119,6 +123,24 @@ pub(super) fn describe(rows: &dyn Rows, by: &Identity, change: &KeyChange) -> Re
         _ => {}
     }
     Ok(plan)
+}
+
+/// Returns a warning if a `change` for the people of the key `issuer` will not reach them.
+fn delegated(
+    rows: &dyn Rows,
+    issuer: &Identity,
+    change: &KeyChange,
+    known: &[KeyInfo],
+) -> Result<Option<String>, RowsError> {
+    Ok(match (change, keys::standing(rows, issuer)?) {
+        (KeyChange::Grant { path, right, .. }, Standing::Confined(rights)) if !rights.allows(*right, path) => {
+            Some(format!(
+                "{} lacks {right} access to {path}, and the people whom it signs in never have more than it has",
+                issuer.id
+            ))
+        }
+        _ => unused(issuer, known),
+    })
 }
 
 /// Returns a warning if the key of `holder` has never been used, because the operator may have meant another one.

@@ -277,6 +277,7 @@ async fn dispatch(master: &Arc<Master>, sender: &Peer, call: Call, dependencies:
         Call::Locks(request) => Box::pin(master.lock_request(peer, request)),
         Call::Watch { cache_ms } => Box::pin(master.older_poll(peer, compat::polls::from_watch(cache_ms))),
         Call::Poll(poll) => Box::pin(master.poll(peer, poll)),
+        Call::SignIn(request) => Box::pin(master.sign_in(sender, request)),
         Call::Encryption(call) => Box::pin(master.encryption_call(identity, call)),
         Call::Leases(request) => Box::pin(master.lease_request(peer, request)),
         Call::Storage(call) => Box::pin(master.storage_call(identity, call)),

@@ -25,7 +25,7 @@ pub(super) struct Users {
     oldest: u32,
     /// The name of each chunkserver and the number of its root key, sorted by name.
     servers: Vec<(String, u32)>,
-    /// The keys of clients and operators. Guests have the root keys of another cluster.
+    /// The keys of clients and operators. Guests have the root keys of another cluster, and delegates follow their issuer.
     keys: Vec<KeyInfo>,
 }
 
@@ -33,7 +33,9 @@ impl Users {
     /// Reads the users from `rows`.
     pub(super) fn read(rows: &dyn Rows) -> Result<Self, RowsError> {
         let (revoked, mut keys): (Vec<_>, Vec<_>) = keys::all(rows)?.into_iter().partition(|key| key.is_revoked);
-        keys.retain(|key| key.identity.role != Role::Chunkserver && !key.identity.is_guest());
+        keys.retain(|key| {
+            key.identity.role != Role::Chunkserver && !key.identity.is_guest() && !key.identity.is_delegate()
+        });
         let revoked = revoked.into_iter().filter(|key| key.identity.role == Role::Chunkserver);
         let revoked: BTreeSet<_> = revoked.map(|key| key.identity.id).collect();
         let mut servers = Vec::new();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use gabion_protocol::Feature;
 use gabion_protocol::error::{ErrorCode, WireError};
-use gabion_protocol::keys::{Identity, is_key_name};
+use gabion_protocol::keys::{Identity, is_key_name, split_delegate};
 use gabion_protocol::messages::master::{KeyLimit, ShareAnswer, ShareRequest, TOP_DEPTH_MAX, Top};
 use gabion_protocol::path::FsPath;
 use gabion_protocol::process::monotonic;
@@ -49,7 +49,8 @@ impl Master {
         limit: KeyLimit,
         apply: bool,
     ) -> Result<KeyLimit, WireError> {
-        if !is_key_name(name) || !(1..=KeyLimit::NONE.share).contains(&limit.share) {
+        if !(is_key_name(name) || split_delegate(name).is_some()) || !(1..=KeyLimit::NONE.share).contains(&limit.share)
+        {
             let message = "a limit needs the name of a key, and a share between 1 and 100";
             return Err(WireError::new(ErrorCode::InvalidArgument, message));
         }

@@ -144,6 +144,7 @@ fn requests(session: SessionId) -> Vec<(Needs, Request)> {
         AnyGrant: Access { server },
         AnyGrant: Capacity(Defaults { replicas: 3, chunk_bytes: 1 }),
         Nothing: Poll(Poll::default()),
+        OtherRole: SignIn(SignIn { person: text(), groups: None }),
         Nothing: Leases(LeaseRequest::Leave(SubscriptionId(1))),
         AnyGrant: ReportPaths(Vec::new()),
         AnyGrant: ReportFailure(FailureReport { direction: Direction::Read, code: ErrorCode::Timeout, servers: vec![server] }),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use gabion_protocol::Feature;
 use gabion_protocol::access::{DirectoryGrant, Right, history_of};
 use gabion_protocol::health::Event;
-use gabion_protocol::keys::{Identity, Role, is_key_name, split_guest};
+use gabion_protocol::keys::{Identity, Role, is_key_name, split_delegate, split_guest};
 use gabion_protocol::limits::{GRANT_PATH_BYTES_MAX, GRANTS_MAX, KEYS_PER_CHANGE_MAX};
 use gabion_protocol::messages::master::KeyChange;
 
@@ -92,10 +92,12 @@ pub fn effects(rows: &dyn Rows, by: &Identity, change: &KeyChange) -> Result<Vec
         }
     }
     let has_guests = lookup::level(rows)? >= Feature::Takeover.level();
+    let has_delegates = lookup::level(rows)? >= Feature::SignIn.level();
     let has_histories = lookup::level(rows)? >= Feature::TreeRestores.level();
     let effect = |holder: Identity| {
         let is_guest = has_guests && holder.role == Role::Client && split_guest(&holder.id).is_some();
-        if !is_key_name(&holder.id) && !is_guest {
+        let is_delegate = has_delegates && holder.role == Role::Client && split_delegate(&holder.id).is_some();
+        if !is_key_name(&holder.id) && !is_guest && !is_delegate {
             return Err(Refusal::KeyName.into());
         }
         if !fits(rows, &holder, change)? {

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use gabion_protocol::access::Rights;
-use gabion_protocol::keys::{Identity, Role, split_guest};
+use gabion_protocol::keys::{Identity, Role, split_delegate, split_guest};
 use gabion_protocol::messages::master::{DefaultAccess, KeyInfo, OwnRights};
 
+use super::delegates;
 use crate::key::{
     self, AccessPolicy, AccessPolicyKey, Key as _, KeyRestriction, KeyRestrictionKey, KeyUsesKey, SuspensionKey,
 };
@@ -22,6 +23,15 @@ pub enum Standing {
     Confined(Arc<Rights>),
     /// Nothing.
     Revoked,
+}
+
+impl Standing {
+    pub(super) fn of(rights: Rights) -> Self {
+        match rights.is_full() {
+            true => Self::Full,
+            false => Self::Confined(Arc::new(rights)),
+        }
+    }
 }
 
 /// Returns the cluster's access policy; `None` if no key has ever been restricted.
@@ -50,6 +60,9 @@ pub(crate) fn restriction(rows: &dyn Rows, holder: &Identity) -> Result<KeyRestr
 /// # Errors
 /// [`RowsError`] if the store fails or a row is damaged.
 pub fn standing(rows: &dyn Rows, holder: &Identity) -> Result<Standing, RowsError> {
+    if let Some((issuer, _)) = split_delegate(&holder.id).filter(|_| holder.role == Role::Client) {
+        return delegates::standing(rows, holder, issuer);
+    }
     let guest = split_guest(&holder.id).filter(|_| holder.role == Role::Client);
     let Some(policy) = policy(rows)?.or_else(|| guest.map(|_| AccessPolicy::default())) else {
         return Ok(Standing::Full);
@@ -67,11 +80,7 @@ pub fn standing(rows: &dyn Rows, holder: &Identity) -> Result<Standing, RowsErro
         (Some(grants), _) => grants,
     };
     let key = holder.id.clone();
-    let rights = Rights { key, grants };
-    Ok(match rights.is_full() {
-        true => Standing::Full,
-        false => Standing::Confined(Arc::new(rights)),
-    })
+    Ok(Standing::of(Rights { key, grants }))
 }
 
 /// Returns the guests from other clusters that have the name of the client key `holder` at home.
@@ -97,7 +106,10 @@ pub fn own_rights(rows: &dyn Rows, identity: &Identity) -> Result<OwnRights, Row
     let holder = identity.holder();
     Ok(OwnRights {
         identity: identity.clone(),
-        is_default: holder.role == Role::Client && !holder.is_guest() && restriction(rows, &holder)?.grants.is_none(),
+        is_default: holder.role == Role::Client
+            && !holder.is_guest()
+            && !holder.is_delegate()
+            && restriction(rows, &holder)?.grants.is_none(),
         rights: rows.rights().cloned().unwrap_or_else(|| Rights::full(holder.id)),
     })
 }
@@ -116,13 +128,23 @@ pub fn page(rows: &dyn Rows, after: Option<&Identity>, limit: usize) -> Result<V
     for (KeyUsesKey(holder), row) in key::scan_after(rows, KeyUsesKey::ALL, first.as_ref(), limit)? {
         found.entry(holder).or_default().1 = row.0;
     }
-    let info = |(identity, (KeyRestriction { is_revoked, grants }, uses))| KeyInfo {
-        identity,
-        is_revoked,
-        grants,
-        uses,
+    let info = |(identity, (KeyRestriction { is_revoked, mut grants }, uses)): (Identity, _)| {
+        // The cluster's default never applies to a person, whose grants mostly come from groups.
+        if identity.is_delegate() && grants.is_none() {
+            grants = Some(match standing(rows, &identity)? {
+                Standing::Full => Rights::full(String::new()).grants,
+                Standing::Confined(rights) => rights.grants.clone(),
+                Standing::Revoked => Vec::new(),
+            });
+        }
+        Ok(KeyInfo {
+            identity,
+            is_revoked,
+            grants,
+            uses,
+        })
     };
-    Ok(found.into_iter().take(limit).map(info).collect())
+    found.into_iter().take(limit).map(info).collect()
 }
 
 /// Returns all keys that have been used or restricted.

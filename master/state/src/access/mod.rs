@@ -13,6 +13,7 @@
 //! |---|---|
 //! | [`keys`] | the grants and revocations of keys |
 //! | [`changes`] | the operator's changes to them |
+//! | [`delegates`] | the people whom a key signs in |
 //! | `uses` | when keys were last used |
 //! | [`requests`] | the table with the rule for every command and query |
 //! | [`paths`], `inodes` | the checks of paths and of inode numbers |
@@ -26,6 +27,7 @@
 
 pub mod audit;
 pub mod changes;
+pub mod delegates;
 pub(super) mod holdings;
 pub(super) mod inodes;
 pub mod keys;

@@ -51,6 +51,7 @@ impl Command {
             Self::Schedule { .. } | Self::Prune(_) => Feature::Schedules.level(),
             Self::Locks(_) => Feature::Locks.level(),
             Self::SetStoragePolicy { .. } => Feature::StorageClasses.level(),
+            Self::SetGroups { .. } => Feature::SignIn.level(),
             Self::Erasure(_) => Feature::Erasure.level(),
             Self::Tick { .. }
             | Self::RegisterServer { .. }

@@ -218,7 +218,7 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
         Is::ChangeAttributes { path, change } => match change {
             AttributeChange::Owner { .. } | AttributeChange::Set { .. } | AttributeChange::Create { .. }
             | AttributeChange::Replace { .. } | AttributeChange::InheritGroup | AttributeChange::Inherit { .. }
-            | AttributeChange::Versions(_) => on("change ", path).writes(path).needs_space(),
+            | AttributeChange::Versions(_) | AttributeChange::Imported { .. } => on("change ", path).writes(path).needs_space(),
             AttributeChange::Remove { .. } | AttributeChange::DropPrivileges | AttributeChange::RequireRevision(_)
             | AttributeChange::RequireAncestor { .. } | AttributeChange::RequireInode(_) => on("change ", path).writes(path),
         }
@@ -371,6 +371,7 @@ fn attribute_level(change: &AttributeChange) -> u32 {
         | AttributeChange::RequireInode(_) => Feature::AtomicCalls.level(),
         AttributeChange::Versions(_) => Feature::Versions.level(),
         AttributeChange::Inherit { .. } => Feature::Permissions.level(),
+        AttributeChange::Imported { .. } => Feature::ImportedVersions.level(),
         AttributeChange::RequireRevision(_) | AttributeChange::RequireAncestor { .. } => {
             Feature::HiddenAttributes.level()
         }

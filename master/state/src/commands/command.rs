@@ -257,6 +257,13 @@ pub enum Command {
         /// The event that reports the change. It is stored together with it.
         event: Event,
     },
+    /// Replaces the groups of a person whom a client key has signed in. Answer: `Done`.
+    SetGroups {
+        /// The holder of the person's key.
+        person: Identity,
+        /// The names of the groups.
+        groups: Vec<String>,
+    },
 }
 
 /// The command that initialises a cluster.
@@ -316,6 +323,7 @@ impl Command {
                 KeyChange::Default(_) => "cannot change the default for client keys".to_owned(),
                 KeyChange::Revoke(key) => format!("cannot revoke the key for {key}"),
             },
+            Self::SetGroups { person, .. } => format!("cannot record the groups of {person}"),
             Self::KeysUsed(_) => "cannot record the use of keys".to_owned(),
             Self::Tick { .. } => "cannot advance the cluster clock".to_owned(),
             Self::RetireRoots { .. } => "cannot retire the old root key".to_owned(),

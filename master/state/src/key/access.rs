@@ -35,6 +35,10 @@ pub struct KeyRestriction {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct KeyUses(pub Vec<KeyUse>);
 
+/// The groups of a person that had a grant at the last sign-in, sorted by name. There is no row if there were none.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Membership(pub Vec<String>);
+
 /// The key that a session belongs to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionOwner(pub Identity);

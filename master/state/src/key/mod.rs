@@ -43,8 +43,8 @@ mod upload;
 mod versions;
 
 pub use access::{
-    AccessPolicy, AuditCounter, AuditTrail, Charge, FormerPath, Held, Holdings, KeyRestriction, KeyUses, SessionOwner,
-    StoredAudit, Suspension,
+    AccessPolicy, AuditCounter, AuditTrail, Charge, FormerPath, Held, Holdings, KeyRestriction, KeyUses, Membership,
+    SessionOwner, StoredAudit, Suspension,
 };
 pub use attributes::Attributes;
 pub use chunk::{Chunk, Phase, Replica, ReplicaState};

@@ -532,6 +532,9 @@ table! {
         removed: Reverse<Revision>,
     } => KeyOnly,
 
+    /// The groups of the people whom client keys have signed in.
+    Membership = 77: MembershipKey(Identity) => Membership,
+
     /// The versioned directories, and all directories above them.
     VersionedTree = 80: VersionedTreeKey(Ino) => VersionedTree,
 

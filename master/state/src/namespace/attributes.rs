@@ -136,6 +136,7 @@ fn apply(attributes: &mut Attributes, path: &FsPath, change: &AttributeChange, l
         AttributeChange::DropPrivileges
         | AttributeChange::InheritGroup
         | AttributeChange::Inherit { .. }
+        | AttributeChange::Imported { .. }
         | AttributeChange::RequireInode(_)
         | AttributeChange::Versions(_) => {}
         // This was compared before the command changed anything.

@@ -28,6 +28,7 @@ use crate::posix::{exchange, hard_links, new_files, sharing};
 use crate::read;
 use crate::rows::RowsError;
 use crate::tx::{ApplyError, Tx, at_most, if_allowed};
+use crate::versions::imports::Original;
 use crate::versions::{actions, slot};
 
 /// The place of an edit.
@@ -84,6 +85,7 @@ pub(crate) fn apply(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, wall_ms: i
     if let Some((file, _)) = kept {
         unlinked::keep_open(tx, file);
     }
+    tx.original = Original::among(&edit.options.attributes.changes);
     let mut applied = act(tx, session, edit, &target, wall_ms)?;
     if let Some((file, path)) = kept {
         applied.is_kept_open = stays_open(tx, file, path)?;
@@ -95,6 +97,7 @@ pub(crate) fn apply(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, wall_ms: i
         }
         update(tx, path, entry.ino, &edit.options.attributes)?;
     }
+    tx.original = None;
     Ok(applied)
 }
 

@@ -30,7 +30,8 @@ pub(crate) fn subject(tx: &Tx<'_>, path: &FsPath, action: VersionAction) -> Resu
     Ok(found.map(|found| found.ino))
 }
 
-/// Carries out `action` at a path without symlinks. Only an update, a finished move and a finished restore return an entry, which then gets the edit's attributes.
+/// Carries out `action` at a path without symlinks. Only an update, an imported marker, a finished move and a finished restore return
+/// an entry, which then gets the edit's attributes.
 pub(crate) fn run(tx: &mut Tx<'_>, path: &FsPath, action: VersionAction) -> Result<Outcome, ApplyError> {
     let slot = Slot::of(tx.rows(), path)?;
     match action {
@@ -53,7 +54,11 @@ pub(crate) fn run(tx: &mut Tx<'_>, path: &FsPath, action: VersionAction) -> Resu
         VersionAction::AddMarker | VersionAction::AddMarkerWithoutTrash => {
             let slot = slot.ok_or(VersionRefusal::NotVersioned)?;
             add_marker(tx, &slot, action == VersionAction::AddMarker)?;
-            describe(tx, &require(tx, path, None)?)
+            let marker = require(tx, path, None)?;
+            match tx.original {
+                Some(_) => names::answer(tx, path, marker.ino),
+                None => describe(tx, &marker),
+            }
         }
         VersionAction::CheckRetention { until_ms } => {
             let now = tx.client_clocks();

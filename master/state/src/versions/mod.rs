@@ -9,6 +9,7 @@
 //! | `archive` | adding files to the archive, and taking them out |
 //! | `rules` | what happens when a file gets a name, loses one, or is written to |
 //! | `succession` | the number and the retention of a new version; delete markers |
+//! | `imports` | versions that keep the time which they had in another store |
 //! | `trees`, `large_moves`, `stand_ins` | moving a directory in one command, and in several |
 //! | `large_restores` | taking a directory out of the trash in several commands |
 //! | `successors` | handing the attributes and the settings of a directory to the one that takes its entries |
@@ -30,6 +31,7 @@ pub(crate) mod directories;
 mod drafts;
 pub(crate) mod folders;
 pub(crate) mod forecast;
+pub(crate) mod imports;
 pub(crate) mod index;
 mod large_moves;
 mod large_restores;

@@ -14,9 +14,13 @@ const NUMBER_MS_MAX: i64 = 1 << 43;
 /// all of them, it is the null version, and replaces the previous ones.
 fn next(tx: &mut Tx<'_>, slots: &[Slot], after: u64) -> Result<Version, ApplyError> {
     let (mut newest, mut null_number) = (after, 0);
-    let is_null = slots.iter().all(|slot| slot.settings.is_suspended);
+    let is_suspended = slots.iter().all(|slot| slot.settings.is_suspended);
+    let is_null = tx.original.map_or(is_suspended, |original| original.is_null);
     for slot in slots {
         slot.archive_path(0)?;
+        if let Some(original) = tx.original {
+            original.check(tx, slot)?;
+        }
         let previous = slot
             .newest_old(tx.rows())?
             .map(|found| found.version)
@@ -30,15 +34,15 @@ fn next(tx: &mut Tx<'_>, slots: &[Slot], after: u64) -> Result<Version, ApplyErr
             archive::displace(tx, slot, &null)?;
         }
     }
-    let created_ms = tx.client_clocks().wall_ms;
+    let wall_ms = tx.client_clocks().wall_ms;
     // The time keeps numbers unique after a restore or the promotion of a mirror, and the revision if the clock goes back.
-    let time = created_ms.clamp(0, NUMBER_MS_MAX).unsigned_abs();
+    let time = wall_ms.clamp(0, NUMBER_MS_MAX).unsigned_abs();
     let time = time.max((newest >> REVISION_BITS) + 1);
     let number = (time << REVISION_BITS) | (tx.moment().0 % (1 << REVISION_BITS));
     Ok(Version {
         number,
         null_number: if is_null { number } else { null_number },
-        created_ms,
+        created_ms: tx.original.map_or(wall_ms, |original| original.created_ms),
         ..Version::default()
     })
 }
@@ -46,7 +50,7 @@ fn next(tx: &mut Tx<'_>, slots: &[Slot], after: u64) -> Result<Version, ApplyErr
 /// As [`next`], with the default retention.
 pub(super) fn next_file(tx: &mut Tx<'_>, slots: &[Slot], after: u64) -> Result<Version, ApplyError> {
     let version = Version {
-        retention: retention::by_default(tx, slots)?,
+        retention: retention::by_default(tx, slots)?.filter(|_| tx.original.is_none()),
         ..next(tx, slots, after)?
     };
     for slot in slots {

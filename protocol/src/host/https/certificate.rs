@@ -89,6 +89,11 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 
+/// Lets the HTTPS clients of other libraries use the same cryptography as the servers, unless the process has chosen its own.
+pub fn provide_for_clients() {
+    let _ = Arc::unwrap_or_clone(provider()).install_default();
+}
+
 fn server_config(key: CertifiedKey) -> ServerConfig {
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])

@@ -23,5 +23,6 @@ mod tests;
 mod x509;
 
 pub use acceptor::{Acceptor, CONNECTION_BYTES, client_speaks_tls};
+pub use certificate::provide_for_clients;
 pub use files::CertificateFiles;
 pub use tokio_rustls::server::TlsStream;

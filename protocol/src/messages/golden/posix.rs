@@ -65,3 +65,17 @@ fn golden_permissions() {
         [" 0103020105"]
     );
 }
+
+#[test]
+fn golden_imports_and_sign_ins() {
+    let (created_ms, is_null) = (2, true);
+    assert_eq!(
+        lines("", &[master::AttributeChange::Imported { created_ms, is_null }]),
+        [" 0c0401"]
+    );
+    let (person, groups) = ("a".to_owned(), Some(vec!["g".to_owned()]));
+    assert_eq!(
+        lines("", &[master::Call::SignIn(master::SignIn { person, groups })]),
+        [" 10016101010167"]
+    );
+}

@@ -146,6 +146,7 @@ impl Call {
             Self::Poll(poll) => files.since(Feature::MountChannel).repeatable().waits_ms(poll.wait_ms.min(NOTICE_POLL_MS)),
             Self::Storage(StorageCall::Space) => files.since(Feature::StorageClasses).repeatable(),
             Self::Storage(_) => CallRules::new(Purpose::Chunkserver).since(Feature::StorageClasses),
+            Self::SignIn(_) => files.since(Feature::SignIn).repeatable(),
             Self::Capacity(_) => files.since(Feature::Capacity).repeatable(),
             Self::ReportFailure(_) => files.since(Feature::FailureReports),
             Self::ReportPaths(_) => CallRules::new(Purpose::Access).since(Feature::Paths).repeatable(),

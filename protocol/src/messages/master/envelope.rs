@@ -151,6 +151,8 @@ pub enum Call {
     Storage(super::StorageCall),
     /// Waits for news for a mount. Answer: `Response::Polled`.
     Poll(super::Poll),
+    /// Asks for the key of a person whom the sender signs in. Answer: `Response::IssuedKey`.
+    SignIn(super::SignIn),
 }
 
 impl Call {

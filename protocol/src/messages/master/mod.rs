@@ -109,6 +109,7 @@ pub use security::audit::{AuditAction, AuditEntry, AuditGap, AuditPage, AuditQue
 pub use security::encryption::{DiskEncryption, EncryptionAnswer, EncryptionCall, EncryptionReport};
 pub use security::keys::{
     ConnectionKind, DefaultAccess, IssuedKey, KeyChange, KeyInfo, KeyList, KeyPlan, KeyRequest, KeyUse, OwnRights,
+    SignIn,
 };
 pub use security::roots::{HeldRoots, MasterRoots, OldKey, RootId, RootRequest, RootStatus};
 pub use security::tls::{PlainKey, TlsStatus};

@@ -46,6 +46,8 @@ pub enum VersionRefusal {
     BeyondLimit { limit_ms: u64 },
     #[error("an earlier move of this directory was interrupted, and the destination's parent holds the rest of it")]
     UnfinishedMove,
+    #[error("a version can be imported only while versioning is enabled, and a null version only if the path has none")]
+    NotImportable,
 }
 
 fn span(ms: &u64) -> Span {
@@ -70,9 +72,12 @@ impl VersionRefusal {
             Self::WholeTree | Self::HardLink => ErrorCode::Versioned,
             Self::Name => ErrorCode::InvalidPath,
             Self::TooManyExtents => ErrorCode::LimitExceeded,
-            Self::PathTaken | Self::Nested | Self::NameTaken | Self::LockNeedsVersioning | Self::UnfinishedMove => {
-                ErrorCode::Conflict
-            }
+            Self::PathTaken
+            | Self::Nested
+            | Self::NameTaken
+            | Self::LockNeedsVersioning
+            | Self::UnfinishedMove
+            | Self::NotImportable => ErrorCode::Conflict,
             Self::NotVersioned | Self::NoObjectLock | Self::NotLockable | Self::RetentionTime => {
                 ErrorCode::InvalidArgument
             }

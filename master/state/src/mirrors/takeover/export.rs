@@ -134,7 +134,7 @@ impl Source<'_> {
             let item = guests::item(&key, default, (&self.path, self.row.tag), secrets);
             // Whoever steals a key of the mirror itself must gain nothing at the other site.
             let item = match self.takeover.excluded.contains(&name) {
-                _ if self.allowed_key.as_ref() == Some(&name) => None,
+                _ if self.allowed_key.as_ref() == Some(&name) || key.identity.is_delegate() => None,
                 true => item.map(|_| Item::Omitted(Omission::Excluded)),
                 false => item,
             };

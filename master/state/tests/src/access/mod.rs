@@ -20,6 +20,8 @@ mod bypasses;
 #[cfg(test)]
 mod commands;
 #[cfg(test)]
+mod delegates;
+#[cfg(test)]
 mod hard_links;
 #[cfg(test)]
 mod key_changes;

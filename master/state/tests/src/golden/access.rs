@@ -121,3 +121,17 @@ pub(super) fn all(golden: &mut Golden) {
         golden.reply(&format!("refused.{}", debug.split(' ').next().unwrap()), Err(refusal));
     }
 }
+
+pub(super) fn people(golden: &mut Golden) {
+    let (person, groups) = (identity("w/a"), vec!["g".to_owned()]);
+    golden.row(
+        "membership",
+        &MembershipKey(person.clone()),
+        &Membership(groups.clone()),
+    );
+    golden.command("set_groups", &Command::SetGroups { person, groups });
+    golden.line(
+        "refusal.not_importable",
+        &gabion_protocol::messages::encode(&reply::VersionRefusal::NotImportable),
+    );
+}

@@ -999,6 +999,7 @@ fn bytes_are_frozen() {
         upload_changes::all,
         classes::all,
         settings::retention_limit,
+        access::people,
         events::usage_history,
         restores::all,
         mirrors::recovery,

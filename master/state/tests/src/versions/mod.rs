@@ -2,6 +2,7 @@
 //!
 //! | module | subject |
 //! |---|---|
+//! | `imports` | versions that keep the time which they had in another store |
 //! | `limit` | the operator's limit on retentions and on the locks of snapshots |
 //! | `model` | random commands of three keys under a jumping clock, compared with a list of versions for each path |
 //! | `moves` | renames of directories, in one step and in several |
@@ -24,6 +25,7 @@ use gabion_state::read::key_listing::Budget;
 use super::*;
 use crate::access::{grant, identity};
 
+mod imports;
 mod limit;
 mod model;
 mod moves;

@@ -81,6 +81,15 @@ pub enum AttributeChange {
         /// The encoded [`crate::permissions::NewMode`].
         mode: u32,
     },
+    /// Describes the version or delete marker that the edit creates as a copy of one in another store. It gets no default retention,
+    /// and may get one that has ended. This needs [`crate::Feature::ImportedVersions`], a directory whose versioning is enabled, and
+    /// the `manage` right there.
+    Imported {
+        /// When the original was created, in milliseconds since 1970.
+        created_ms: i64,
+        /// Whether it is the null version. The path must not have one yet.
+        is_null: bool,
+    },
 }
 
 impl From<VersionChange> for AttributeChange {

@@ -36,6 +36,15 @@ pub enum KeyRequest {
     },
 }
 
+/// A client's request for the key of one of its [delegates](crate::keys::Delegate). It needs TLS and [`crate::Feature::SignIn`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SignIn {
+    /// The person's user name.
+    pub person: String,
+    /// The groups that the person has from now on, at most [`crate::limits::SIGN_IN_GROUPS_MAX`]. `None` keeps the previous ones.
+    pub groups: Option<Vec<String>>,
+}
+
 /// The content of a key file. Its debug output omits the secret.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IssuedKey(pub String);

@@ -1,0 +1,83 @@
+//! The people whom a client key signs in. [`gabion_protocol::keys::Delegate`] explains their names.
+//!
+//! A person has their own grants and those of their groups, but never more than the key that has signed them in. The masters cannot
+//! check who belongs to a group. They take that key's word for it, because it could use those directories itself.
+
+use gabion_protocol::access::{DirectoryGrant, Rights};
+use gabion_protocol::keys::{Delegate, Identity, Role};
+use gabion_protocol::limits::SIGN_IN_GROUPS_MAX;
+
+use super::keys::{self, Standing};
+use crate::commands::reply::Outcome;
+use crate::key::{self, Membership, MembershipKey};
+use crate::rows::{Rows, RowsError};
+use crate::tx::{ApplyError, Tx, at_most};
+
+/// Returns what the delegate `holder` of the key `issuer` may do.
+pub(super) fn standing(rows: &dyn Rows, holder: &Identity, issuer: &str) -> Result<Standing, RowsError> {
+    let (role, id) = (Role::Client, issuer.to_owned());
+    let (own, limit) = (
+        keys::restriction(rows, holder)?,
+        keys::standing(rows, &Identity { role, id })?,
+    );
+    let mut grants = own.grants.unwrap_or_default();
+    for group in groups(rows, holder)? {
+        grants.extend(grants_of(rows, issuer, &group)?);
+    }
+    let key = holder.id.clone();
+    let rights = Rights { key, grants };
+    Ok(match limit {
+        _ if own.is_revoked => Standing::Revoked,
+        Standing::Revoked => Standing::Revoked,
+        Standing::Full => Standing::of(rights.sorted()),
+        Standing::Confined(limit) => Standing::of(rights.within(&limit)),
+    })
+}
+
+fn grants_of(rows: &dyn Rows, issuer: &str, group: &str) -> Result<Vec<DirectoryGrant>, RowsError> {
+    let Some(group) = Delegate::Group(group).of(issuer) else {
+        return Ok(Vec::new());
+    };
+    let restriction = keys::restriction(rows, &group)?;
+    Ok(restriction
+        .grants
+        .filter(|_| !restriction.is_revoked)
+        .unwrap_or_default())
+}
+
+/// Returns the groups that are stored for `person`.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn groups(rows: &dyn Rows, person: &Identity) -> Result<Vec<String>, RowsError> {
+    Ok(key::get(rows, &MembershipKey(person.clone()))?.unwrap_or_default().0)
+}
+
+/// Returns those of `groups` that have a grant for the people of the key `issuer`, sorted. Only these are stored, because each request
+/// of a person reads all their groups.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn granted_groups(rows: &dyn Rows, issuer: &str, groups: Vec<String>) -> Result<Vec<String>, RowsError> {
+    let mut granted = Vec::new();
+    for group in groups {
+        if !grants_of(rows, issuer, &group)?.is_empty() {
+            granted.push(group);
+        }
+    }
+    granted.sort();
+    granted.dedup();
+    Ok(granted)
+}
+
+/// Replaces the groups of `person`.
+pub(crate) fn set_groups(tx: &mut Tx<'_>, person: &Identity, groups: &[String]) -> Result<Outcome, ApplyError> {
+    at_most(groups.len(), SIGN_IN_GROUPS_MAX)?;
+    let row = MembershipKey(person.clone());
+    if groups.is_empty() {
+        tx.remove(&row)?;
+    } else {
+        tx.put(&row, &Membership(groups.to_vec()));
+    }
+    Ok(Outcome::Done)
+}
