@@ -171,6 +171,8 @@ pub use gabion_protocol::{
 };
 pub use local::blocking::local_crc;
 #[doc(hidden)]
+pub use local::name_encoding;
+#[doc(hidden)]
 pub use policy::time_split::TimeSplit;
 
 /// Compiles the examples of the manual as documentation tests of this crate.

@@ -92,6 +92,7 @@ impl Update {
             | AttributeChange::Remove { .. }
             | AttributeChange::InheritGroup
             | AttributeChange::Inherit { .. }
+            | AttributeChange::Imported { .. }
             | AttributeChange::RequireInode(_)
             | AttributeChange::Versions(_)
             | AttributeChange::RequireRevision(_)

@@ -4,10 +4,10 @@ use std::io;
 use std::sync::{LazyLock, OnceLock};
 
 use fuser::{INodeNo, Notifier};
+use gabion_client::name_encoding;
 use tokio::sync::RwLock;
 
 use crate::errors::Errno;
-use crate::name_encoding;
 use crate::nodes::Node;
 
 /// The major and minor version of the running kernel.

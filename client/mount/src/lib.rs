@@ -32,7 +32,6 @@
 //! | [`files_ahead`], [`recent_content`], [`weighted_lru`] | saving the wait for small files, within a memory limit |
 //! | [`positions`] | where a listing continues |
 //! | [`whiteout`] | renames for overlayfs |
-//! | [`name_encoding`] | names that are not UTF-8 |
 //!
 //! Invariants:
 //! * Every component of a path is resolved by the masters, or under a lease or a delegation. The kernel caches no live names.
@@ -57,7 +56,6 @@ mod keeper;
 mod kernel;
 mod locks;
 mod mount_table;
-mod name_encoding;
 mod nodes;
 mod options;
 mod owners;

@@ -414,6 +414,22 @@ impl Client {
         crate::data::write::resume_file(&self.state, path, options, file, length, Box::new(progress)).await
     }
 
+    /// Does what [`Self::resume_upload`] does for `length` bytes that do not come from a local file. Returns a writer that continues
+    /// after the stored bytes, together with their length and CRC. If the caller's bytes do not begin with those, it must abort the
+    /// writer and call this again. Dropping the writer keeps what is stored.
+    ///
+    /// # Errors
+    /// As [`Self::create`].
+    #[doc(hidden)]
+    pub async fn resume_writer(
+        &self,
+        path: &FsPath,
+        options: CreateOptions,
+        length: u64,
+    ) -> Result<(FileWriter, gabion_protocol::checksum::RunningCrc), Error> {
+        crate::data::write::resume_writer(&self.state, path, options, length).await
+    }
+
     /// Opens the file that `path` leads to for reading.
     ///
     /// # Errors

@@ -2,6 +2,7 @@
 
 pub(crate) mod acls;
 pub(crate) mod blocking;
+pub mod name_encoding;
 pub(crate) mod pinned_path;
 #[cfg_attr(not(feature = "terminal"), allow(unreachable_pub, reason = "`terminal` exports it"))]
 pub(crate) mod user_names;

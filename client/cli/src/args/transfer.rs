@@ -160,8 +160,8 @@ gabion:/path. The contents of SRC are copied directly into DST, not into a subdi
 
 Only files that differ in size or checksum are transferred. To compare them, the command reads the
 local file and asks the masters for the remote file's checksum. When a file on the cluster is
-replaced, its old version does not go to the trash. Symlinks are copied as symlinks. Devices, pipes
-and excluded files are never transferred, compared or removed.
+replaced, its old version does not go to the trash. Symlinks are copied as symlinks. Excluded files
+are never transferred, compared or removed. Without --archive, neither are devices and pipes.
 
 With --delete, entries that are not in SRC are removed from DST. Entries on the cluster go to the
 trash, but local entries are deleted permanently. If any file could not be listed, compared or
@@ -173,6 +173,8 @@ Examples:
   gabion sync photos gabion:/photos
   # Download new and changed files
   gabion sync gabion:/photos photos
+  # Copy a tree with its owners, ACLs and hard links
+  gabion sync --archive photos gabion:/photos
   # Preview the changes that would make the cluster's copy an exact mirror
   gabion sync --delete --dry-run photos gabion:/photos"))]
 pub(crate) struct Sync {
@@ -182,6 +184,9 @@ pub(crate) struct Sync {
     /// Destination: gabion:/path, or a local directory
     #[arg(value_name = "DST")]
     pub(crate) target: PathBuf,
+    /// Make an exact copy, as `rsync -aHAX` does: with owners, ACLs, extended attributes, hard links, special files and all names
+    #[arg(short, long, conflicts_with = "dereference")]
+    pub(crate) archive: bool,
     /// Remove entries from DST that do not exist in SRC
     #[arg(long)]
     pub(crate) delete: bool,

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use gabion_client::procedures::compare::Depth;
-use gabion_client::procedures::sync::{self, Direction};
+use gabion_client::procedures::sync::{self, Direction, NotKept};
 use gabion_client::procedures::transfer::{Act, Step, Transfer};
 use gabion_client::terminal::{Columns, Failure, Table, print, text};
 use gabion_protocol::FsPath;
@@ -36,6 +36,7 @@ pub(crate) async fn run(context: &Context, sync: Sync) -> Result<(), Failure> {
         .delete(sync.delete)
         .allow_empty_source(sync.force)
         .preserve(sync.moving.preserve)
+        .archive(sync.archive)
         .depth(if sync.quick { Depth::Times } else { Depth::Checksums })
         .selection(sync.patterns.selection(sync.moving.dereference))
         .jobs(sync.parallel.jobs)
@@ -44,7 +45,14 @@ pub(crate) async fn run(context: &Context, sync: Sync) -> Result<(), Failure> {
     let plan = sync::plan(client, direction, local, &remote, &options, control).await?;
     // The changes are made even if the reader of their list is gone.
     let printed = show(&plan, &sync);
+    let not_kept = plan.not_kept();
+    let say_not_kept = || {
+        if not_kept != NotKept::default() {
+            context.say(&format!("not kept without --archive: {not_kept}"));
+        }
+    };
     if sync.dry_run {
+        say_not_kept();
         printed?;
         return each::finish(plan.expected_outcome().into(), "file", "synced");
     }
@@ -52,7 +60,17 @@ pub(crate) async fn run(context: &Context, sync: Sync) -> Result<(), Failure> {
     let mut report = plan.apply(control).await?;
     let totals = report::totals(&report);
     let moved = report::summary(direction, &totals, &report);
-    context.say(&format!("{moved}; {equal} unchanged, {} removed", report.removed));
+    let others = [(report.hard_links, "hard link"), (report.special_files, "special file")].into_iter();
+    let others = String::from_iter(
+        others
+            .filter(|(number, _)| *number > 0)
+            .map(|(number, noun)| format!("{} created, ", text::count(number, noun))),
+    );
+    context.say(&format!(
+        "{moved}; {others}{equal} unchanged, {} removed",
+        report.removed
+    ));
+    say_not_kept();
     if direction == Direction::Up {
         // For the exit code, directories of the cluster are part of what was done.
         report.outcome.succeeded += report.directories;
@@ -93,6 +111,8 @@ fn action(step: &Step) -> Action<'_> {
         Act::Make => ("make", 0),
         Act::Copy => ("copy", length),
         Act::Link => ("link", 0),
+        Act::HardLink => ("hard-link", 0),
+        Act::Special => ("special", 0),
         _ => ("touch", 0),
     };
     Action {

@@ -3,13 +3,14 @@
 //! The kernel detaches those when it believes that a name is gone. If the name was only out of reach, programs would later write
 //! into the cluster what they meant for another file system.
 
+use gabion_client::name_encoding;
 use gabion_client::{AttributeFilter, Right};
 
 use super::tables::Filesystem;
 use crate::callers::Caller;
 use crate::errors::Errno;
+use crate::kernel;
 use crate::nodes::{Node, ROOT};
-use crate::{kernel, name_encoding};
 
 impl Filesystem {
     /// Returns the error for a lookup that the masters have answered with `errno`.

@@ -14,6 +14,7 @@ use fuser::{
 };
 use futures_util::FutureExt as _;
 use gabion_client::TimeSplit;
+use gabion_client::name_encoding;
 use gabion_protocol::limits::{NAME_BYTES_MAX, PACKET_BYTES};
 use gabion_protocol::locks::{LOCK_END, LockClass};
 use gabion_protocol::messages::master::{DeviceNumber, EditAction, SpecialFile};
@@ -26,7 +27,7 @@ use crate::file::{Edit, EditOptions};
 use crate::filesystem::{Creation, RangeCopy, new_file};
 use crate::nodes::Node;
 use crate::write_back::WriteBack;
-use crate::{errors, kernel, name_encoding};
+use crate::{errors, kernel};
 
 impl AsyncFilesystem for Requests {
     async fn lookup(&self, request: &Request, parent: INodeNo, name: &OsStr) -> Result<EntryResponse> {

@@ -9,6 +9,7 @@ use fuser::asynchronous::{AttrResponse, EntryResponse, LockResponse, OpenRespons
 use fuser::{Errno, FileAttr, FileHandle, FileType, FopenFlags, Generation, INodeNo, LockType, OpenFlags, Owner};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use gabion_client::name_encoding;
 use gabion_client::{EntryKind, on_behalf_of};
 use gabion_protocol::limits::SMALL_CHUNK_BYTES;
 use gabion_protocol::locks::{LockClass, LockRange, LockScope, LockTarget};
@@ -26,7 +27,7 @@ use crate::filesystem::Filesystem;
 use crate::locks::{LockCall, Locker, wal};
 use crate::nodes::Node;
 use crate::times::to_system_time;
-use crate::{errors, name_encoding, waiting};
+use crate::{errors, waiting};
 
 /// The unit in which free space is shown, and the size of a directory.
 pub(super) const BLOCK_BYTES: u64 = 4096;
@@ -68,7 +69,7 @@ pub(super) fn errno(errno: errors::Errno) -> Errno {
 
 /// Returns a file's name, or a symlink's target, as the cluster stores it.
 pub(super) fn stored(name: &OsStr) -> Result<Cow<'_, str>> {
-    name_encoding::encode(name).map_err(errno)
+    name_encoding::encode(name).ok_or_else(|| errno(errors::Errno::EILSEQ))
 }
 
 /// Returns the name of an extended attribute, or `EILSEQ` if it is not UTF-8.

@@ -1,14 +1,31 @@
-//! Calls that read what this client's key may do.
+//! Calls that read what this client's key may do, and that sign people in with it.
 
 use gabion_protocol::access::{Right, Rights};
 use gabion_protocol::keys::Role;
-use gabion_protocol::messages::master::{OwnRights, Query, Response};
+use gabion_protocol::messages::master::{Call, OwnRights, Query, Response, SignIn};
 use gabion_protocol::{ErrorCode, FsPath, Ino};
 
 use crate::base::error::{Context as _, unpack};
-use crate::{Client, Error};
+use crate::{Client, Error, KeyFile};
 
 impl Client {
+    /// Returns the key of `person`, whom the caller has authenticated. That key has the grants of `KEY/PERSON` and of
+    /// `KEY/group:NAME` for each of the `groups`, where `KEY` is the name of this client's key. It never has more than this client.
+    /// Without `groups`, the person keeps those of the previous call.
+    ///
+    /// # Errors
+    /// [`ErrorCode::WrongRole`] if the person has no grant or is revoked, [`ErrorCode::InvalidArgument`] if the connection does not
+    /// use TLS or the name is not valid, and any error of reaching the masters ([`Error`]). The call needs feature level 5.
+    pub async fn sign_in(&self, person: &str, groups: Option<Vec<String>>) -> Result<KeyFile, Error> {
+        let request = SignIn {
+            person: person.to_owned(),
+            groups,
+        };
+        let answer = self.state.masters.ask(Call::SignIn(request)).await;
+        let key = unpack!(answer, Response::IssuedKey(key) => key).context(|| format!("cannot sign {person} in"))?;
+        KeyFile::from_text(&key.0).map_err(|why| Error::new(ErrorCode::Protocol, why))
+    }
+
     /// Returns the identity of this client's key and the grants that apply to it. Masters that are too old to confine keys
     /// give every key full rights.
     ///

@@ -94,7 +94,8 @@ impl Client {
     }
 
     /// Returns the mode and the attributes of the directory that was at `path` at the time `at_ms`, if the masters know them.
-    pub(crate) async fn former_directory(
+    #[doc(hidden)]
+    pub async fn former_directory(
         &self,
         path: &FsPath,
         kept_in: KeptIn,

@@ -60,12 +60,34 @@ pub(crate) async fn resume_file(
     resumed.kept = beginning.len();
     progress(beginning.len());
     upload.on_progress(progress);
+    let entry = copy_file(writer_after(client, path, options, upload, beginning), file, length).await?;
+    Ok((entry, resumed))
+}
+
+/// Takes over the upload to `path`, or begins one. Returns its writer, and the length and the CRC of what is stored already.
+pub(crate) async fn resume_writer(
+    client: &Arc<ClientState>,
+    path: &FsPath,
+    options: CreateOptions,
+    length: u64,
+) -> Result<(FileWriter, RunningCrc), Error> {
+    let opened = Upload::resume(client, path, options.clone().into(), length).await;
+    let (upload, beginning) = opened.map_err(|error| cannot_write(path, error))?;
+    Ok((writer_after(client, path, options, upload, beginning), beginning))
+}
+
+fn writer_after(
+    client: &Arc<ClientState>,
+    path: &FsPath,
+    options: CreateOptions,
+    upload: Upload,
+    beginning: RunningCrc,
+) -> FileWriter {
     let mut writer = FileWriter::new(client, path, options, upload.chunk_length);
     writer.upload = Some(Arc::new(upload));
     writer.handed = beginning.len();
     writer.seals = Seals::after(beginning);
-    let entry = copy_file(writer, file, length).await?;
-    Ok((entry, resumed))
+    writer
 }
 
 /// Whether the local file of `length` bytes begins with the bytes that are recorded.

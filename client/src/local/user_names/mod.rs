@@ -115,6 +115,28 @@ pub struct UserNames {
 }
 
 impl UserNames {
+    /// Returns the names and numbers of the user `name` and of all their groups, or `None` if this machine has no such user. This
+    /// may wait for a directory service.
+    ///
+    /// # Errors
+    /// If that service fails.
+    #[doc(hidden)]
+    pub fn account(&self, name: &str) -> std::io::Result<Option<gabion_protocol::permissions::Account>> {
+        let Some(user) = User::from_name(name)? else {
+            return Ok(None);
+        };
+        let numbers = nix::unistd::getgrouplist(&std::ffi::CString::new(name)?, user.gid)?;
+        // The primary group comes first.
+        let groups = [user.gid]
+            .into_iter()
+            .chain(numbers)
+            .flat_map(|gid| [self.groups.name(gid.as_raw()), gid.to_string()]);
+        Ok(Some(gabion_protocol::permissions::Account {
+            names: vec![user.name, user.uid.to_string()],
+            groups: groups.collect(),
+        }))
+    }
+
     /// Returns the users and groups that this machine knows, now or later.
     pub fn here() -> Self {
         Self {

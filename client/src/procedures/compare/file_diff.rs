@@ -38,7 +38,7 @@ impl FileDiff {
             let why = format!("{} bytes locally, {} on the cluster", here.length, there.length);
             return Ok((Some((Difference::Length, why)), false));
         }
-        if self.depth == Depth::Times && here.modified_ms == there.modified_ms {
+        if self.depth == Depth::Times && here.has_time_of(there) {
             return Ok((None, false));
         }
         let known = there.crc.filter(|_| self.depth != Depth::Bytes);

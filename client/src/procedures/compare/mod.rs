@@ -16,7 +16,7 @@ use serde::Serialize;
 use super::Control;
 use super::tree::jobs::Jobs;
 use super::tree::listing::{Listing, Node, Selection, kind_name};
-use super::tree::local;
+use super::tree::names::LocalNames;
 use super::tree::place::remote_below;
 use crate::base::options::options;
 use crate::{Client, EntryKind, Error, FsPath};
@@ -120,8 +120,14 @@ pub async fn trees(
         let mut pairs = pair_up(here.nodes, there.nodes);
         let mut comparison = Comparison::default();
         let how = (options.depth, &Jobs::new(options.jobs));
-        (comparison.counts.fetched, comparison.took) =
-            compare_files(client, (local, remote), &mut pairs, how, control).await;
+        (comparison.counts.fetched, comparison.took) = compare_files(
+            client,
+            (local, &LocalNames::default(), remote),
+            &mut pairs,
+            how,
+            control,
+        )
+        .await;
         comparison
             .unlisted
             .extend(here.failures.into_iter().chain(there.failures));
@@ -170,25 +176,35 @@ impl Pair {
     /// Returns both entries if both are files, so that their content has to be compared.
     fn files(&self) -> Option<(&Node, &Node)> {
         let both = self.local.as_ref().zip(self.remote.as_ref());
-        both.filter(|(local, remote)| local.kind == EntryKind::File && remote.kind == EntryKind::File)
+        // The content of a hard link is compared under its first name.
+        let has_content = |node: &Node| node.is_file() && node.special().is_none() && node.first_name().is_none();
+        both.filter(|(local, remote)| has_content(local) && has_content(remote))
     }
 }
 
 /// Matches the entries of both trees by name, and returns them in name order. Files that both have count as equal until
 /// [`compare_files`] has looked at them.
 pub(crate) fn pair_up(local: BTreeMap<String, Node>, remote: BTreeMap<String, Node>) -> Vec<Pair> {
-    let here = local.into_iter().map(|(name, node)| (name, (Some(node), None)));
-    let mut all: BTreeMap<String, (Option<Node>, Option<Node>)> = here.collect();
-    for (name, node) in remote {
-        all.entry(name).or_default().1 = Some(node);
+    let mut pairs = Vec::with_capacity(local.len().max(remote.len()));
+    let mut add = |name, local: Option<Node>, remote: Option<Node>| {
+        let verdict = Ok(difference(local.as_ref(), remote.as_ref()));
+        pairs.push(Pair {
+            name,
+            local,
+            remote,
+            verdict,
+        });
+    };
+    let mut remote = remote.into_iter().peekable();
+    for (name, here) in local {
+        while let Some((earlier, there)) = remote.next_if(|(other, _)| *other < name) {
+            add(earlier, None, Some(there));
+        }
+        let there = remote.next_if(|(other, _)| *other == name);
+        add(name, Some(here), there.map(|(_, node)| node));
     }
-    let pairs = all.into_iter().map(|(name, (local, remote))| Pair {
-        verdict: Ok(difference(local.as_ref(), remote.as_ref())),
-        name,
-        local,
-        remote,
-    });
-    pairs.collect()
+    remote.for_each(|(name, there)| add(name, None, Some(there)));
+    pairs
 }
 
 /// Returns what differs between two entries, as far as it is known without their content.
@@ -199,6 +215,9 @@ fn difference(local: Option<&Node>, remote: Option<&Node>) -> Option<(Difference
         (None, None) => return None,
         (Some(local), None) => (Difference::OnlyLocal, only(local, "locally")),
         (None, Some(remote)) => (Difference::OnlyRemote, only(remote, "on the cluster")),
+        (Some(local), Some(remote)) if local.special() != remote.special() => {
+            (Difference::Kind, "another kind of file".to_owned())
+        }
         (Some(local), Some(remote)) if local.kind == remote.kind => return None,
         (Some(local), Some(remote)) => match (local.target(), remote.target()) {
             (Some(here), Some(there)) => {
@@ -217,20 +236,27 @@ fn difference(local: Option<&Node>, remote: Option<&Node>) -> Option<(Difference
 /// were fetched although that was not asked for, and how long it has taken.
 pub(crate) async fn compare_files(
     client: &Client,
-    (local, remote): (&Path, &FsPath),
+    (local, names, remote): (&Path, &LocalNames, &FsPath),
     pairs: &mut [Pair],
     (depth, jobs): (Depth, &Jobs),
     control: &Control,
 ) -> (u64, Duration) {
+    // A file in `/proc` has content although it seems empty. Only an exact copy ignores that.
+    let needs_reading = |(here, there): &(&Node, &Node)| {
+        depth != Depth::Times
+            || here.length != there.length
+            || !here.has_time_of(there)
+            || here.length == 0 && here.details.is_none()
+    };
     let (files, bytes) = pairs
         .iter()
-        .filter_map(Pair::files)
+        .filter_map(|pair| pair.files().filter(needs_reading))
         .fold((0, 0), |(files, bytes), (_, remote)| (files + 1, bytes + remote.length));
     let progress = control.phase(files, bytes);
     let both = pairs
         .iter()
         .enumerate()
-        .filter_map(|(at, pair)| Some((at, &pair.name, pair.files()?)));
+        .filter_map(|(at, pair)| Some((at, &pair.name, pair.files().filter(needs_reading)?)));
     let running = futures_util::stream::iter(both)
         .map(|(at, name, (here, there))| {
             let progress = &progress;
@@ -239,7 +265,7 @@ pub(crate) async fn compare_files(
                 let compared = async {
                     let diff = FileDiff {
                         client: client.clone(),
-                        local: local::join(local, name)?,
+                        local: names.join(local, name)?,
                         remote: remote_below(remote, name)?,
                         here: here.clone(),
                         there: there.clone(),

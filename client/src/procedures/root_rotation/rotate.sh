@@ -45,7 +45,7 @@ remote_master() {
   sync "$config/master.toml" "$config"
   # These units run as the master's user, and hide only the key files that existed when they started. So that user gets the
   # new files only after they have restarted.
-  for unit in gabion-chunkserver gabion-s3; do
+  for unit in gabion-chunkserver gabion-s3 gabion-web; do
     [ "$(systemctl show --property=MainPID --value "$unit")" = 0 ] || systemctl restart "$unit" ||
       fail "cannot restart $unit; repair or stop it and repeat this step, because the master cannot start until then"
   done

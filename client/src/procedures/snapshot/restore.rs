@@ -280,7 +280,7 @@ impl RestoreReport {
         match step.act {
             Act::Clear | Act::Remove => self.trashed += 1,
             Act::Make => self.directories += 1,
-            Act::Copy | Act::Link => {
+            Act::Copy | Act::Link | Act::Special | Act::HardLink => {
                 self.files += 1;
                 self.trashed += u64::from(step.found.is_some());
             }
@@ -327,7 +327,7 @@ async fn carry_out(states: &States, step: &Step, control: &Control) -> Result<()
     }
     let expected = match step.act {
         Act::Clear | Act::Remove => return change_remote(client, &to, step, false, LinkOptions::default()).await,
-        Act::Make | Act::Link => {
+        Act::Make | Act::Link | Act::Special | Act::HardLink => {
             change_remote(client, &to, step, false, LinkOptions::default()).await?;
             step.node.clone()
         }

@@ -4,22 +4,30 @@
 //! the same length. The contents of the source go directly into the target, which is created if necessary.
 
 mod empty_source;
+mod hard_links;
 mod modes;
+mod not_kept;
 
 use std::path::Path;
+use std::sync::Arc;
 
 use super::Control;
 use super::compare::{self, Depth};
 use super::transfer::plan::{Plan, Policy};
 use super::transfer::{self, Transfer};
 use super::tree::jobs::Jobs;
+use super::tree::list_details::DetailedListing;
+use super::tree::list_local::NO_FILE;
 use super::tree::listing::{Listing, Selection};
 use super::tree::lookup::find;
+use super::tree::names::LocalNames;
 use super::tree::place::Place;
 use super::tree::remote_root::RemoteRoot;
 use crate::base::options::options;
+use crate::local::blocking::on_disk_thread;
 use crate::{Client, Error, ErrorCode, FsPath};
 use gabion_protocol::permissions::OverFile;
+pub use not_kept::NotKept;
 
 options! {
     /// Options for a sync.
@@ -31,6 +39,9 @@ options! {
         allow_empty_source: bool,
         /// Preserve mode, owner, group, ACLs, times and `user.*` extended attributes.
         preserve: bool,
+        /// Make an exact copy. It has all that `preserve` keeps, and also hard links, special files, names that the cluster cannot
+        /// hold as they are, and as root all extended attributes. No symlink is followed. This needs feature level 5.
+        archive: bool,
         /// How the content of files is compared.
         depth: Depth,
         /// Which entries take part. Symlinks in the target are never followed.
@@ -89,22 +100,36 @@ async fn list(
     local: &Path,
     remote: &FsPath,
     options: &Options,
-) -> Result<(Listing, Listing), Error> {
+) -> Result<(DetailedListing, DetailedListing), Error> {
     let is_up = direction == Direction::Up;
     // In the target, symlinks are never followed.
     let of_target = options.selection.clone().dereference(false);
     let (of_local, of_remote) = direction.in_order(&options.selection, &of_target);
     // Only a target may be absent.
     let has_remote = !is_up || find(client, remote).await?.is_some();
-    let here = match is_up || local.symlink_metadata().is_ok() {
-        true => Listing::local_in_background(local, of_local, !is_up).await?,
-        false => Listing::default(),
+    let plain = |listing| DetailedListing {
+        listing,
+        ..DetailedListing::default()
     };
-    let there = match has_remote {
-        true => Listing::remote(client, remote, of_remote).await?,
-        false => Listing::default(),
+    let here = async {
+        let (root, patterns) = (local.to_owned(), of_local.filter.clone());
+        match is_up || local.symlink_metadata().is_ok() {
+            true if options.archive => on_disk_thread(move || DetailedListing::local(&root, &patterns)).await,
+            true => Listing::local_in_background(local, of_local, !is_up).await.map(plain),
+            false => Ok(DetailedListing::default()),
+        }
     };
-    for (listing, what) in [(&here, local.display().to_string()), (&there, remote.to_string())] {
+    let there = async {
+        match has_remote {
+            true if options.archive => DetailedListing::remote(client, remote, &of_remote.filter, !is_up).await,
+            true => Listing::remote(client, remote, of_remote).await.map(plain),
+            false => Ok(DetailedListing::default()),
+        }
+    };
+    let (here, there) = tokio::join!(here, there);
+    let (here, there) = (here?, there?);
+    for (DetailedListing { listing, .. }, what) in [(&here, local.display().to_string()), (&there, remote.to_string())]
+    {
         if listing.nodes.get("").is_some_and(|root| !root.is_directory()) {
             return Err(Error::refused(
                 ErrorCode::NotDirectory,
@@ -130,7 +155,18 @@ async fn decide(
         Direction::Down => RemoteRoot::default(),
     };
     let remote = &remote_root.locate(named)?;
-    let (mut here, mut there) = list(client, direction, local, remote, options).await?;
+    if options.archive && !client.supports_permissions().await? {
+        let help = "finish the upgrade of the cluster; see `gabion admin upgrade status`";
+        return Err(Error::refused(
+            ErrorCode::WrongVersion,
+            "an exact copy needs feature level 5",
+            help,
+        ));
+    }
+    let (mut here, there) = list(client, direction, local, remote, options).await?;
+    here.local_names.extend(there.local_names);
+    let (names, losses) = (LocalNames(Arc::new(here.local_names)), here.losses);
+    let (mut here, mut there) = (here.listing, there.listing);
     let (in_source, in_target) = direction.in_order(&here, &there);
     let (source, target) = direction.in_order(Place::Local(local.to_owned()), Place::Cluster(named.clone()));
     let arguments = options.arguments.clone();
@@ -152,19 +188,32 @@ async fn decide(
     }
     let mut pairs = compare::pair_up(here.nodes, there.nodes);
     let jobs = &Jobs::new(options.jobs);
-    compare::compare_files(client, (local, remote), &mut pairs, (options.depth, jobs), control).await;
-    if direction == Direction::Up {
+    hard_links::find(&mut pairs, direction);
+    compare::compare_files(
+        client,
+        (local, &names, remote),
+        &mut pairs,
+        (options.depth, jobs),
+        control,
+    )
+    .await;
+    hard_links::settle(&mut pairs, direction);
+    if direction == Direction::Up && !options.archive {
         modes::settle(client, (local, remote), &mut pairs, options.preserve).await;
     }
+    let (skipped, _) = direction.in_order(&here.skipped, &there.skipped);
+    let special_files = skipped.values().filter(|why| **why == NO_FILE).count() as u64;
     here.skipped.append(&mut there.skipped);
-    let policy = Policy {
+    let mut policy = Policy {
         deletes: options.delete,
         clears: options.delete,
-        preserves: options.preserve,
+        preserves: options.preserve && !options.archive,
         skipped: here.skipped,
         ..Policy::new(source, target.clone())
     };
+    Arc::make_mut(&mut policy.roots).names = names;
     let mut plan = Plan::default();
+    plan.losses = losses;
     for pair in pairs {
         let nodes = direction.in_order(pair.local, pair.remote);
         plan.add(&policy, pair.name, nodes, pair.verdict);
@@ -179,10 +228,17 @@ async fn decide(
     }
     plan.notes.iter().for_each(|note| control.note(note));
     let how = transfer::Options::default().recursive(true).replace(true);
-    let over_file = if options.preserve {
+    let over_file = if options.preserve || options.archive {
         OverFile::Set
     } else {
         OverFile::SetUnlessAcl
     };
-    Ok(Transfer::new(client, how.jobs(options.jobs), target, remote_root, plan).over_file(over_file))
+    let mut not_kept = match options.archive {
+        true => NotKept::default(),
+        false => NotKept::of(client, &plan, options.preserve).await,
+    };
+    not_kept.special_files += special_files;
+    let mut transfer = Transfer::new(client, how.jobs(options.jobs), target, remote_root, plan).over_file(over_file);
+    transfer.not_kept = not_kept;
+    Ok(transfer)
 }

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use super::conditional::Current;
+use super::exact;
 use super::plan::{Act, Step};
 use crate::local::pinned_path::PinnedPath;
 use crate::procedures::tree::local;
@@ -23,6 +24,8 @@ pub(crate) async fn change_remote(
     let Step { act, node, .. } = step;
     match act {
         Act::Clear | Act::Remove => drop(client.move_all_to_trash(path).await?),
+        Act::Special | Act::HardLink => exact::create_remote(client, path, step).await?,
+        Act::Make if node.details.is_some() => exact::create_remote(client, path, step).await?,
         Act::Make => drop(
             client
                 .create_dir_with(path, DirOptions::default().parents(parents))
@@ -82,6 +85,8 @@ pub(crate) fn change_local(root: &Path, path: &Path, step: &Step, replace: bool)
         Act::Clear | Act::Remove => remove(path, step),
         // The user has named this symlink, so it is followed.
         Act::Make if path.shown() == root && path.is_dir() => Ok(()),
+        Act::Special | Act::HardLink => exact::create_local(root, path, step),
+        Act::Make | Act::Link if step.node.details.is_some() => exact::create_local(root, path, step),
         Act::Make => local::make_directory(path),
         Act::Copy | Act::Link | Act::Touch => {
             if step.act == Act::Link {
@@ -101,12 +106,13 @@ fn remove(path: &PinnedPath, step: &Step) -> Result<(), Error> {
     let found = path.symlink_metadata().map_err(cannot)?;
     let is_alike = match &step.node.kind {
         EntryKind::Directory => return std::fs::remove_dir(path).map_err(cannot),
-        EntryKind::Link { target } => {
-            found.is_symlink() && path.read_link().map_err(cannot)?.as_os_str() == target.as_str()
+        EntryKind::Link { .. } => {
+            found.is_symlink() && path.read_link().map_err(cannot)?.as_os_str() == step.node.local_target()
         }
-        EntryKind::File => found.is_file(),
+        EntryKind::File if step.node.special().is_some() => !found.is_file() && !found.is_symlink(),
+        EntryKind::File => found.is_file() && found.len() == step.node.length,
     };
-    if !is_alike || found.len() != step.node.length || local::modified_ms(&found) != step.node.modified_ms {
+    if !is_alike || local::modified_ms(&found) != step.node.modified_ms {
         return Err(Error::refused(
             ErrorCode::Conflict,
             format!(
@@ -138,6 +144,7 @@ mod tests {
             roots: Arc::new(Route {
                 source: place.clone(),
                 target: place,
+                names: Default::default(),
             }),
             node: Node::from(&file.path().metadata().unwrap()),
             found: None,

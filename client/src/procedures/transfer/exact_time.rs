@@ -4,6 +4,8 @@
 //! only while the masters have the same millisecond, so that clients which change the file or its time later need not
 //! know about it.
 
+use gabion_protocol::messages::master::FileTime;
+
 use crate::Attributes;
 
 /// Name of the extended attribute. Its value is the number of nanoseconds since 1970, in decimal digits.
@@ -25,6 +27,12 @@ pub(crate) fn known(modified_ms: i64, attributes: &Attributes) -> i128 {
 pub(crate) fn millis(nanos: i128) -> i64 {
     // No file system stores a time outside of this range.
     i64::try_from(nanos / NANOS_OF_MILLI).unwrap_or_default()
+}
+
+/// Converts nanoseconds to a time as a mount stores it.
+pub(crate) fn file_time(nanos: i128) -> FileTime {
+    let ms = i64::try_from(nanos.div_euclid(NANOS_OF_MILLI)).unwrap_or_default();
+    FileTime::new(ms, nanos.rem_euclid(NANOS_OF_MILLI) as u32)
 }
 
 /// Rounds a time down to whole milliseconds.

@@ -8,12 +8,14 @@ mod changed;
 pub(super) mod conditional;
 mod context;
 mod destination;
-mod exact_time;
+mod exact;
+pub(super) mod exact_time;
 pub(super) mod fetch;
 mod options;
 pub(super) mod plan;
 pub(super) mod preserve;
 mod read_only;
+mod restore;
 mod run;
 mod send;
 pub(super) mod sources;
@@ -21,6 +23,7 @@ pub(super) mod targets;
 
 use gabion_protocol::permissions::OverFile;
 
+use super::sync::NotKept;
 use super::tree::remote_root::RemoteRoot;
 use super::{Control, Outcome, Place};
 use crate::{Client, Error};
@@ -35,6 +38,7 @@ pub use run::{Report, TransferredFile};
 pub struct Transfer {
     context: Context,
     plan: Plan,
+    pub(super) not_kept: NotKept,
 }
 
 impl Transfer {
@@ -52,7 +56,11 @@ impl Transfer {
             named,
             remote_root,
         };
-        Self { context, plan }
+        Self {
+            context,
+            plan,
+            not_kept: NotKept::default(),
+        }
     }
 
     /// Decides whether an upload sets the mode of a file that it replaces.
@@ -63,7 +71,16 @@ impl Transfer {
 
     /// Returns the steps, grouped by what they do and in the order in which the groups are applied.
     pub fn steps(&self) -> impl Iterator<Item = &Step> {
-        let acts = [Act::Clear, Act::Make, Act::Copy, Act::Link, Act::Touch, Act::Remove];
+        let acts = [
+            Act::Clear,
+            Act::Make,
+            Act::Copy,
+            Act::Link,
+            Act::Special,
+            Act::HardLink,
+            Act::Touch,
+            Act::Remove,
+        ];
         acts.into_iter().flat_map(|act| self.plan.of(act))
     }
 
@@ -73,10 +90,18 @@ impl Transfer {
         self.plan.equal
     }
 
+    /// Returns what the entries that a sync transfers will lose, and would keep in an exact copy.
+    #[must_use]
+    pub fn not_kept(&self) -> NotKept {
+        self.not_kept
+    }
+
     /// Returns the outcome that applying the plan will have if no step fails. It lists the entries that could not be planned.
     #[must_use]
     pub fn expected_outcome(&self) -> Outcome {
-        let created = self.plan.of(Act::Copy).chain(self.plan.of(Act::Link));
+        let created = [Act::Copy, Act::Link, Act::Special, Act::HardLink]
+            .into_iter()
+            .flat_map(|act| self.plan.of(act));
         Outcome {
             succeeded: self.plan.equal + created.count() as u64,
             failures: self.plan.failures.clone(),

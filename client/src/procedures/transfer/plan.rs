@@ -12,11 +12,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::procedures::compare::Verdict;
-use crate::procedures::tree::listing::{Node, kind_name};
+use crate::procedures::tree::listing::Node;
+use crate::procedures::tree::names::LocalNames;
 use crate::procedures::tree::place::{Place, Route};
 use crate::{EntryKind, Error, ErrorCode};
 
-/// What a step does to an entry of the target. The order is that in which a plan is carried out.
+/// What a step does to an entry of the target. Unless a variant says otherwise, a plan is carried out in this order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Act {
@@ -32,6 +33,10 @@ pub enum Act {
     Touch,
     /// Removes an entry that only the target has.
     Remove,
+    /// Creates a FIFO, a socket or a device. That comes after the symlinks.
+    Special,
+    /// Gives a file another name. That comes after the special files.
+    HardLink,
 }
 
 /// One change of the target.
@@ -81,7 +86,9 @@ impl Step {
     pub(crate) fn label(&self) -> String {
         match self.act {
             Act::Clear | Act::Remove => label(&self.roots.target, &self.name),
-            Act::Make | Act::Copy | Act::Link | Act::Touch => label(&self.roots.source, &self.name),
+            Act::Make | Act::Copy | Act::Link | Act::Special | Act::HardLink | Act::Touch => {
+                label(&self.roots.source, &self.name)
+            }
         }
     }
 }
@@ -131,7 +138,11 @@ impl Policy {
     /// Returns the policy that only adds to the target.
     pub(crate) fn new(source: Place, target: Place) -> Self {
         Self {
-            roots: Arc::new(Route { source, target }),
+            roots: Arc::new(Route {
+                source,
+                target,
+                names: LocalNames::default(),
+            }),
             deletes: false,
             clears: false,
             touches_all: false,
@@ -195,13 +206,22 @@ pub(crate) struct Plan {
     pub(crate) equal: u64,
     /// Entries whose metadata is transferred at the end.
     pub(crate) preserved: Vec<Preserved>,
+    /// The directories of an exact copy that are right already. They need their time again if an entry in them changes.
+    pub(crate) directories: Vec<Step>,
     pub(crate) failures: Vec<(String, Error)>,
+    /// Describes the metadata that could not be read.
+    pub(crate) losses: Vec<String>,
     /// Notes for the user.
     pub(crate) notes: Vec<String>,
     decided: BTreeMap<String, Decision>,
 }
 
 impl Plan {
+    /// Whether this is the plan of an exact copy.
+    pub(crate) fn is_exact(&self) -> bool {
+        self.steps.first().is_some_and(|step| step.node.details.is_some())
+    }
+
     /// Returns the steps of one kind.
     pub(crate) fn of(&self, act: Act) -> impl DoubleEndedIterator<Item = &Step> {
         self.steps.iter().filter(move |step| step.act == act)
@@ -257,6 +277,8 @@ impl Plan {
         }
         let act = match source.kind {
             EntryKind::Directory => Act::Make,
+            _ if source.first_name().is_some() => Act::HardLink,
+            EntryKind::File if source.special().is_some() => Act::Special,
             EntryKind::File => Act::Copy,
             EntryKind::Link { .. } => Act::Link,
         };
@@ -273,8 +295,8 @@ impl Plan {
                 ErrorCode::Exists,
                 format!(
                     "{name} is a {} in the source but a {} in the destination",
-                    kind_name(&source.kind),
-                    kind_name(&target.kind)
+                    source.kind_name(),
+                    target.kind_name()
                 ),
                 blocked
                     .unwrap_or_else(|| "remove it from the destination, or run `gabion sync` with --delete".to_owned()),
@@ -292,6 +314,14 @@ impl Plan {
     /// Adds an entry with the same content on both sides.
     fn keep(&mut self, policy: &Policy, name: String, source: Node, target: Node) {
         self.equal += u64::from(!source.is_directory());
+        if let Some((wanted, found)) = source.details.as_ref().zip(target.details.as_ref()) {
+            let steps = match found.matches(wanted, !policy.is_for_cluster()) {
+                false => &mut self.steps,
+                true if source.is_directory() => &mut self.directories,
+                true => return,
+            };
+            return steps.push(policy.step(Act::Touch, name, source, Some(target), "attributes"));
+        }
         let touched = Node {
             modified_ms: source.modified_ms.or(target.modified_ms),
             ..target.clone()
@@ -360,6 +390,7 @@ mod tests {
             mode: 0o644,
             crc: None,
             is_pipe: false,
+            details: None,
         }
     }
 

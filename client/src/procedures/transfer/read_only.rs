@@ -10,7 +10,6 @@ use std::path::{Path, PathBuf};
 
 use super::plan::{Act, Plan};
 use crate::local::pinned_path::PinnedPath;
-use crate::procedures::tree::local;
 use crate::procedures::tree::place::Place;
 use crate::procedures::{Control, Event};
 
@@ -35,14 +34,18 @@ impl<'a> Unlocked<'a> {
             control,
             directories: Vec::new(),
         };
-        if plan.preserved.is_empty() {
+        if plan.preserved.is_empty() && !plan.is_exact() {
             return unlocked;
         }
         // The directory above a tree is not part of the transfer.
         let steps = plan.steps.iter();
         let steps = steps.filter(|step| step.act != Act::Touch && !step.name.is_empty());
         let parents = steps.filter_map(|step| match &step.roots.target {
-            Place::Local(tree) => local::join(tree, step.name.rsplit_once('/').map_or("", |(parent, _)| parent)).ok(),
+            Place::Local(tree) => step
+                .roots
+                .names
+                .join(tree, step.name.rsplit_once('/').map_or("", |(parent, _)| parent))
+                .ok(),
             Place::Cluster(_) => None,
         });
         for path in parents.collect::<BTreeSet<_>>() {

@@ -13,7 +13,7 @@ use super::context::Context;
 use super::plan::{Act, Plan, Step};
 use super::preserve;
 use super::read_only::Unlocked;
-use super::{fetch, send};
+use super::{exact, fetch, send};
 use crate::local::blocking::on_disk_thread;
 use crate::procedures::Outcome;
 use crate::procedures::control::{Meter, Phase};
@@ -54,6 +54,10 @@ pub struct Report {
     pub directories: u64,
     /// The number of symlinks that were created.
     pub links: u64,
+    /// The number of hard links that were created.
+    pub hard_links: u64,
+    /// The number of FIFOs, sockets and devices that were created.
+    pub special_files: u64,
     /// The number of entries that were removed.
     pub removed: u64,
     /// Warnings about metadata that could not be preserved.
@@ -92,8 +96,13 @@ pub(super) async fn run(context: &Arc<Context>, mut plan: Plan) -> Result<Report
     runner.report.directories = runner.change(&plan, Act::Make).await;
     runner.transfer(&plan, &progress).await;
     runner.report.links = runner.change(&plan, Act::Link).await;
-    runner.report.outcome.succeeded += runner.report.links;
-    runner.change(&plan, Act::Touch).await;
+    runner.report.special_files = runner.change(&plan, Act::Special).await;
+    exact::drop_links_to_failures(&mut plan, &mut runner.report.outcome);
+    runner.report.hard_links = runner.change(&plan, Act::HardLink).await;
+    runner.report.outcome.succeeded += runner.report.links + runner.report.special_files + runner.report.hard_links;
+    if !plan.is_exact() {
+        runner.change(&plan, Act::Touch).await;
+    }
     if runner.report.outcome.is_complete() {
         removed += runner.change(&plan, Act::Remove).await;
     } else if plan.of(Act::Remove).next().is_some() {
@@ -102,7 +111,9 @@ pub(super) async fn run(context: &Arc<Context>, mut plan: Plan) -> Result<Report
     runner.report.removed = removed;
     drop(unlocked);
     // Metadata comes last, because every change in a directory moves its time, and its mode may forbid changes.
-    if !runner.report.outcome.is_hopeless() {
+    if plan.is_exact() && !runner.report.outcome.is_hopeless() {
+        runner.report.warnings = exact::set_metadata(context, &plan, &runner.report).await?;
+    } else if !runner.report.outcome.is_hopeless() {
         let mut copied = runner.copied.take().unwrap_or_default();
         // A file that could not be copied is left alone.
         let routes = plan.preserved.into_iter().filter_map(|entry| {
@@ -112,6 +123,7 @@ pub(super) async fn run(context: &Arc<Context>, mut plan: Plan) -> Result<Report
         });
         runner.report.warnings = preserve::preserve(context, routes).await?;
     }
+    runner.report.warnings.append(&mut plan.losses);
     runner.report.took = progress.finish();
     Ok(runner.report)
 }
@@ -228,7 +240,7 @@ async fn transfer(
     barred: &[PathBuf],
     progress: &Phase<'_>,
 ) -> Result<TransferredFile, Error> {
-    let Route { source, target } = step.places()?;
+    let Route { source, target, .. } = step.places()?;
     let ((Place::Local(local), Place::Cluster(remote)) | (Place::Cluster(remote), Place::Local(local))) =
         (source, target)
     else {

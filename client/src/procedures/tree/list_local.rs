@@ -11,7 +11,7 @@ use crate::local::blocking::on_disk_thread;
 use crate::{EntryKind, Error, ErrorCode};
 
 /// Why devices, pipes and sockets are skipped.
-const NO_FILE: &str = "not a regular file";
+pub(crate) const NO_FILE: &str = "not a regular file";
 
 impl Listing {
     /// Lists a tree as [`Self::local`] does, on a thread that may block.

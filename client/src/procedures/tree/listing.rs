@@ -4,9 +4,14 @@
 //!
 //! Invariant: what could not be listed is reported, and never counts as absent.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
 use std::fmt::Display;
 
+use gabion_protocol::messages::master::SpecialFile;
+
+use super::details::Details;
 use super::local;
 use crate::base::options::options;
 use crate::procedures::filter::Filter;
@@ -25,6 +30,8 @@ pub(crate) struct Node {
     pub(crate) crc: Option<u32>,
     /// Whether it is a pipe: its length is not known, and it can be read only once.
     pub(crate) is_pipe: bool,
+    /// Everything else about it, if it was listed for an exact copy.
+    pub(crate) details: Option<Box<Details>>,
 }
 
 impl Node {
@@ -37,7 +44,7 @@ impl Node {
     }
 
     pub(crate) fn is_same_kind(&self, other: &Self) -> bool {
-        std::mem::discriminant(&self.kind) == std::mem::discriminant(&other.kind)
+        self.kind_name() == other.kind_name()
     }
 
     /// Returns the target of a symlink.
@@ -45,6 +52,38 @@ impl Node {
         match &self.kind {
             EntryKind::Link { target } => Some(target),
             EntryKind::File | EntryKind::Directory => None,
+        }
+    }
+
+    /// Returns the target of a symlink as this machine stores it.
+    pub(crate) fn local_target(&self) -> Cow<'_, OsStr> {
+        let target = self.target().unwrap_or_default();
+        match self.details {
+            Some(_) => crate::name_encoding::decode(target),
+            None => OsStr::new(target).into(),
+        }
+    }
+
+    /// Returns the kind of a special file. Its [`Self::kind`] is that of a regular one.
+    pub(crate) fn special(&self) -> Option<SpecialFile> {
+        self.details.as_ref()?.special
+    }
+
+    /// Returns the word for this kind of entry.
+    pub(crate) fn kind_name(&self) -> &'static str {
+        self.special().map_or_else(|| kind_name(&self.kind), |_| "special file")
+    }
+
+    /// Returns the name of which this is a hard link.
+    pub(crate) fn first_name(&self) -> Option<&str> {
+        self.details.as_ref()?.first_name.as_deref()
+    }
+
+    /// Whether both have the same modification time, as exactly as that is known.
+    pub(crate) fn has_time_of(&self, other: &Self) -> bool {
+        match self.details.as_ref().zip(other.details.as_ref()) {
+            Some((own, other)) => own.metadata.modified == other.metadata.modified,
+            None => self.modified_ms == other.modified_ms,
         }
     }
 
@@ -57,6 +96,7 @@ impl Node {
             mode: 0,
             crc: None,
             is_pipe: false,
+            details: None,
         }
     }
 }

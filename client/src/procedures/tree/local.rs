@@ -40,20 +40,13 @@ pub(crate) fn below(directory: &Path, name: &str) -> Result<PathBuf, Error> {
     Ok(directory.join(name))
 }
 
-/// Returns the path of `name`, which came from the cluster, below the local directory `root`. An empty name stands for
-/// the directory itself.
-pub(crate) fn join(root: &Path, name: &str) -> Result<PathBuf, Error> {
-    let mut names = name.split('/').skip_while(|_| name.is_empty());
-    names.try_fold(root.to_owned(), |path, name| below(&path, name))
-}
-
 /// Returns a local name or path as text, as it has to be to be on the cluster.
 pub(crate) fn text(path: &Path) -> Result<&str, Error> {
     path.to_str().ok_or_else(|| {
         Error::refused(
             ErrorCode::InvalidPath,
             format!("cannot store {path:?} on the cluster: its name is not valid UTF-8"),
-            "rename it, for example with `convmv -t utf8`",
+            "use `gabion sync --archive`, or rename it, for example with `convmv -t utf8`",
         )
     })
 }
@@ -105,16 +98,17 @@ pub(crate) fn make_link(path: &PinnedPath, target: &str, replace: bool) -> Resul
     if !replace {
         return Err(exists(path.shown()));
     }
-    // Created beside it and then renamed, so that there is something at `path` at any time.
-    let mut name = std::ffi::OsString::from(".");
-    name.push(path.file_name().unwrap_or_default());
-    name.push(format!(".gabion-link-{}", std::process::id()));
-    let beside = path.with_file_name(name);
-    std::os::unix::fs::symlink(target, &beside).map_err(cannot)?;
-    std::fs::rename(&beside, path).map_err(|error| {
-        let _ = std::fs::remove_file(&beside);
-        cannot(error)
-    })
+    put_in_place(path, |beside| std::os::unix::fs::symlink(target, beside)).map_err(cannot)
+}
+
+/// Has `create` make an entry beside `path`, and renames it. There is thus something at `path` at any time.
+pub(crate) fn put_in_place(path: &Path, create: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
+    let beside = path.with_file_name(format!(".gabion-link-{:016x}", crate::base::random()));
+    create(&beside)?;
+    let renamed = std::fs::rename(&beside, path);
+    // A rename also leaves its source if both names are links to one file.
+    let _ = std::fs::remove_file(&beside);
+    renamed
 }
 
 /// Returns the target of a local symlink, if it is text.

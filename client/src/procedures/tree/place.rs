@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use super::local;
+use super::names::LocalNames;
 use crate::{Error, ErrorCode, FsPath};
 
 /// The place of a file or tree.
@@ -22,8 +22,12 @@ impl Place {
     /// # Errors
     /// [`Error`] if `name` is too long, or could lead out of this place.
     pub(crate) fn join(&self, name: &str) -> Result<Self, Error> {
+        self.join_with(name, &LocalNames::default())
+    }
+
+    fn join_with(&self, name: &str, names: &LocalNames) -> Result<Self, Error> {
         match self {
-            Self::Local(root) => local::join(root, name).map(Self::Local),
+            Self::Local(root) => names.join(root, name).map(Self::Local),
             Self::Cluster(root) => remote_below(root, name).map(Self::Cluster),
         }
     }
@@ -63,6 +67,7 @@ pub struct Route {
     pub source: Place,
     /// The place that is changed.
     pub target: Place,
+    pub(crate) names: LocalNames,
 }
 
 impl Route {
@@ -72,10 +77,11 @@ impl Route {
     /// See [`Place::join`].
     pub(crate) fn join(&self, name: &str) -> Result<Self, Error> {
         // First the target, whose failure says what the user can do.
-        let target = self.target.join(name)?;
+        let target = self.target.join_with(name, &self.names)?;
         Ok(Self {
-            source: self.source.join(name)?,
+            source: self.source.join_with(name, &self.names)?,
             target,
+            names: self.names.clone(),
         })
     }
 }

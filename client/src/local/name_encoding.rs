@@ -8,28 +8,30 @@ use std::borrow::Cow;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 
-use crate::errors::{Errno, Result};
-
 const MARK: char = '\u{fdd0}';
 
-/// Returns a name or a path as the cluster stores it. Fails with `EILSEQ` for a valid name that looks like an encoded one.
-pub(crate) fn encode(path: &OsStr) -> Result<Cow<'_, str>> {
+/// Returns a name or a path as the cluster stores it. Returns `None` for a valid name that looks like an encoded one.
+#[must_use]
+pub fn encode(path: &OsStr) -> Option<Cow<'_, str>> {
     if let Some(text) = path.to_str().filter(|text| !text.contains(MARK)) {
-        return Ok(text.into());
+        return Some(text.into());
     }
     let encode_name = |name| match str::from_utf8(name) {
-        Ok(text) if decode_name(text).is_some() => Err(Errno::EILSEQ),
-        Ok(text) => Ok(text.to_owned()),
-        Err(_) => Ok(std::iter::once(MARK)
-            .chain(name.iter().copied().map(char::from))
-            .collect()),
+        Ok(text) if decode_name(text).is_some() => None,
+        Ok(text) => Some(text.to_owned()),
+        Err(_) => Some(
+            std::iter::once(MARK)
+                .chain(name.iter().copied().map(char::from))
+                .collect(),
+        ),
     };
     let names = path.as_bytes().split(|byte| *byte == b'/');
-    Ok(names.map(encode_name).collect::<Result<Vec<_>>>()?.join("/").into())
+    Some(names.map(encode_name).collect::<Option<Vec<_>>>()?.join("/").into())
 }
 
 /// Returns a stored name or path as programs see it.
-pub(crate) fn decode(stored: &str) -> Cow<'_, OsStr> {
+#[must_use]
+pub fn decode(stored: &str) -> Cow<'_, OsStr> {
     if !stored.contains(MARK) {
         return OsStr::new(stored).into();
     }
@@ -57,7 +59,7 @@ mod tests {
     fn the_stored_form_is_fixed() {
         let stored = encode(OsStr::from_bytes(b"../caf\xe9/caf\xc3\xa9")).unwrap();
         assert_eq!(stored, "../\u{fdd0}café/café");
-        assert_eq!(encode(OsStr::new("\u{fdd0}café")), Err(Errno::EILSEQ));
+        assert_eq!(encode(OsStr::new("\u{fdd0}café")), None);
     }
 
     proptest! {
@@ -74,7 +76,7 @@ mod tests {
             parts in prop::collection::vec(prop::sample::select(vec![&b"a"[..], b"/", b"\xc3", b"\xa9", b"\xef\xb7\x90"]), 0..7),
         ) {
             let name = OsString::from_vec(parts.concat());
-            if let Ok(stored) = encode(&name) {
+            if let Some(stored) = encode(&name) {
                 prop_assert_eq!(decode(&stored), name.as_os_str());
             }
         }
