@@ -16,7 +16,8 @@
 //! | [`objects`], [`documents`], [`errors`] | S3's rules for objects, XML and JSON, and errors |
 //! | [`store`] | where buckets, objects and uploads are in the cluster |
 //!
-//! [`command`](mod@command) assembles a gateway and starts its background tasks.
+//! [`command`](mod@command) assembles a gateway and starts its background tasks. [`import`] is `gabion import`, which
+//! stores the buckets of other S3 stores as the gateway would.
 //!
 //! Invariants:
 //! * An object appears whole, with its attributes, after all its checksums were compared, or not at all.
@@ -36,6 +37,7 @@ mod errors;
 mod forms;
 mod fuzzing;
 mod http;
+mod import;
 mod memory;
 mod objects;
 mod operations;
@@ -64,17 +66,28 @@ pub fn command() -> clap::Command {
     <Arguments as clap::CommandFactory>::command()
 }
 
+/// Does what [`command()`] does for `gabion import`.
+#[must_use]
+pub fn import_command() -> clap::Command {
+    <import::Arguments as clap::CommandFactory>::command()
+}
+
 /// Runs the command that the arguments of this process name, and returns the exit code of the process.
 pub fn main() -> ExitCode {
-    let arguments = Arguments::parse();
-    if arguments.command.is_none() {
-        // Unlike in the servers, a panic does not abort the process: it costs one connection, and no state is left behind.
-        process::init_logging();
-    }
+    let work = if std::env::args_os().nth(1).is_some_and(|word| word == "import") {
+        import::run(import::Arguments::parse_from(std::env::args_os().skip(1))).boxed_local()
+    } else {
+        let arguments = Arguments::parse();
+        if arguments.command.is_none() {
+            // Unlike in the servers, a panic does not abort the process: it costs one connection, and no state is left behind.
+            process::init_logging();
+        }
+        run(arguments, process::stop_requested().boxed()).boxed_local()
+    };
     // A thread for each core: unlike other clients, a gateway parses HTTP and verifies a signature for every request.
     let ended = tokio::runtime::Runtime::new()
         .map_err(|error| Failure::local("start", "the async runtime", &error))
-        .and_then(|runtime| runtime.block_on(run(arguments, process::stop_requested().boxed())));
+        .and_then(|runtime| runtime.block_on(work));
     ExitCode::from(ended.err().map_or(0, Failure::print))
 }
 
@@ -88,7 +101,7 @@ pub fn run_command<'a>(
     stop: BoxFuture<'a, ()>,
 ) -> LocalBoxFuture<'a, Result<(), Failure>> {
     let mut arguments = Arguments::try_parse_from(words).expect("the command line is valid");
-    arguments.common.given_config = Some(config);
+    arguments.common.cluster.given_config = Some(config);
     run(arguments, stop.map(Ok).boxed()).boxed_local()
 }
 

@@ -75,7 +75,7 @@ impl Access {
     }
 
     /// Returns the value for `GABION_STALL_TIMEOUT`. An empty value selects the default.
-    pub(crate) fn stall_timeout_text(&self) -> String {
+    pub fn stall_timeout_text(&self) -> String {
         let text = self.stall_timeout.map(|timeout| format!("{}ms", timeout.as_millis()));
         text.unwrap_or_default()
     }

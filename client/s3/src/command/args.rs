@@ -100,10 +100,18 @@ pub(crate) struct Common {
     /// Accept only requests that are signed for this region [default: any]
     #[arg(long, global = true, value_name = "NAME", value_parser = region_name)]
     pub(crate) region: Option<String>,
+    #[command(flatten)]
+    pub(crate) cluster: Cluster,
+}
+
+/// The options that say how to reach the cluster.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Common options")]
+pub(crate) struct Cluster {
     /// Client addresses of the masters; one running master is enough [env: GABION_MASTERS]
     #[arg(long, global = true, value_name = "HOST:PORT,…", value_delimiter = ',')]
     masters: Vec<String>,
-    /// Key file that the gateway uses to access the cluster [env: GABION_KEY_FILE]
+    /// Key file with which to access the cluster [env: GABION_KEY_FILE]
     #[arg(long, global = true, value_name = "FILE")]
     key_file: Option<PathBuf>,
     /// How long to keep retrying while the cluster is unavailable [env: GABION_WAIT] [default: 30s]
@@ -117,7 +125,7 @@ pub(crate) struct Common {
     pub(crate) given_config: Option<Config>,
 }
 
-impl Common {
+impl Cluster {
     /// Returns the configuration of the client. Fails if masters or key are not named anywhere.
     pub(crate) fn config(&self) -> Result<Config, Error> {
         if let Some(config) = &self.given_config {
@@ -130,7 +138,9 @@ impl Common {
         })
         .map(|config| config.with_tls(self.tls))
     }
+}
 
+impl Common {
     /// Returns the region that clients are told.
     pub(crate) fn region_name(&self) -> &str {
         self.region.as_deref().unwrap_or(DEFAULT_REGION)

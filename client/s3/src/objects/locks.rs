@@ -32,7 +32,7 @@ impl Lock {
 
     /// Returns the lock that a write asks for at `now_ms`. Fails with `InvalidArgument`.
     pub(crate) fn of_headers(headers: &HeaderMap, now_ms: i64) -> S3Result<Self> {
-        let lock = Self::parse(|name| header(headers, name).filter(|text| !text.is_empty()))?;
+        let lock = Self::of_response(headers)?;
         let allowed = now_ms + 1..=now_ms.saturating_add_unsigned(RETENTION_MAX.ms());
         match lock
             .retention
@@ -44,6 +44,11 @@ impl Lock {
                 "{UNTIL} must be in the future, and within 100 years."
             )),
         }
+    }
+
+    /// Returns the lock that another store reports in `headers`. Its retention may have ended.
+    pub(crate) fn of_response(headers: &HeaderMap) -> S3Result<Self> {
+        Self::parse(|name| header(headers, name).filter(|text| !text.is_empty()))
     }
 
     /// Returns the lock with which a multipart `upload` was begun, without a retention that has ended by `now_ms`.

@@ -1,16 +1,23 @@
 //! The ids and times of versions in requests and responses. The masters create the versions.
 
 use gabion_client::Metadata;
-use gabion_client::versions::{VERSIONS_DIRECTORY, VersionId, VersionInfo, split_version_position};
+use gabion_client::versions::{VERSIONS_DIRECTORY, VersionInfo, split_version_position};
 use hyper::HeaderMap;
 use hyper::header::HeaderValue;
 use s3s::{S3Result, s3_error};
 
+use crate::objects::imported::NamedId;
+
 pub(crate) const ID_HEADER: &str = "x-amz-version-id";
 
 /// Returns the version that `text` names; `None` if it is missing or empty. Fails with `InvalidArgument`.
-pub(crate) fn parse_id(text: Option<&str>) -> S3Result<Option<VersionId>> {
-    let id = text.filter(|text| !text.is_empty()).map(str::parse).transpose();
+pub(crate) fn parse_id(text: Option<&str>) -> S3Result<Option<NamedId>> {
+    let parse = |text: &str| {
+        text.parse()
+            .map(NamedId::Own)
+            .or_else(|why| NamedId::imported(text).ok_or(why))
+    };
+    let id = text.filter(|text| !text.is_empty()).map(parse).transpose();
     id.map_err(|why| s3_error!(InvalidArgument, "The version ID is not valid: {why}."))
 }
 
@@ -31,17 +38,15 @@ pub(crate) fn created_ms(found: &Metadata) -> i64 {
 /// Returns the headers that identify `found`. Unless its bucket `is_versioned`, there are none, even in a versioned subdirectory.
 /// Clients such as rclone would send the id back, and that request would fail.
 pub(crate) fn headers(found: &Metadata, is_versioned: bool) -> HeaderMap {
-    let version = is_versioned.then(|| info(found));
-    version
-        .map(|version| headers_of(version.id(), version.is_marker))
-        .unwrap_or_default()
+    let headers = is_versioned.then(|| headers_of(NamedId::of(found), info(found).is_marker));
+    headers.unwrap_or_default()
 }
 
-pub(crate) fn headers_of(id: VersionId, is_marker: bool) -> HeaderMap {
+pub(crate) fn headers_of(id: NamedId, is_marker: bool) -> HeaderMap {
     let mut headers = HeaderMap::new();
     headers.insert(
         ID_HEADER,
-        id.to_string().parse().expect("an id has only letters and digits"),
+        id.to_string().parse().expect("an id has only printable characters"),
     );
     if is_marker {
         headers.insert("x-amz-delete-marker", HeaderValue::from_static("true"));

@@ -51,7 +51,7 @@ pub(crate) async fn create(request: &Arc<Verified>) -> S3Result<HttpResponse> {
 }
 
 /// Creates `bucket` with the documents `settings` and the changes `versioning`. Fails with `BucketAlreadyOwnedByYou` if it exists.
-async fn create_directory(
+pub(crate) async fn create_directory(
     bucket: &Bucket,
     settings: Vec<(Kind, String)>,
     versioning: Vec<AttributeChange>,

@@ -20,6 +20,7 @@ use crate::http::response;
 use crate::objects::attributes::{self, CHECKSUM, METADATA_GENERATION, ORIGIN, REDIRECT_HEADER};
 use crate::objects::checksums::{Algorithm, Checksum, Digests};
 use crate::objects::conditions::{self, Decision};
+use crate::objects::imported::NamedId;
 use crate::objects::part_checksums::PART_CHECKSUMS;
 use crate::objects::part_sizes::PART_SIZES;
 use crate::objects::payload::Payload;
@@ -208,7 +209,11 @@ fn check_copied_tags(source: &Source, target: &Object, request: &Verified) -> S3
         return Ok(());
     }
     let Object { key, version, .. } = &source.object;
-    source.rights.check_object(Action::GetObjectTagging, key, *version)?;
+    source.rights.check_object(
+        Action::GetObjectTagging,
+        key,
+        version.map(|_| NamedId::of(&source.found)),
+    )?;
     request
         .rights()
         .check(Action::PutObjectTagging, Target::Object(&target.key))

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, stream};
-use gabion_client::versions::{Governance, VersionChange, VersionId};
+use gabion_client::versions::{Governance, VersionChange};
 use gabion_client::{AttributeChange, ChangeOptions, Error, ErrorCode, Metadata};
 use hyper::{HeaderMap, StatusCode};
 use s3s::dto::{Delete, ETag, ObjectIdentifier};
@@ -14,6 +14,7 @@ use crate::documents::xml_output::Xml;
 use crate::errors::{self, from_cluster};
 use crate::http::response;
 use crate::objects::conditions::Expected;
+use crate::objects::imported::NamedId;
 use crate::objects::{attributes, payload, versions};
 use crate::pipeline::verified::Verified;
 use crate::store::empty_directories::{self, WithSettings};
@@ -28,7 +29,7 @@ const IN_FLIGHT: usize = 32;
 /// One key or version to delete.
 struct Deletion<'a> {
     key: &'a str,
-    version: Option<VersionId>,
+    version: Option<NamedId>,
     expected: Expected<'a>,
 }
 
@@ -50,7 +51,7 @@ pub(crate) async fn delete_object(request: &Verified) -> S3Result<HttpResponse> 
 
 /// Carries out `deletion`, and removes the directories that become empty by that. Returns the id of the delete marker that was added
 /// or deleted, if any. A missing key or version is an error only if an ETag is expected.
-async fn delete(request: &Verified, bucket: Bucket, deletion: &Deletion<'_>) -> S3Result<Option<VersionId>> {
+async fn delete(request: &Verified, bucket: Bucket, deletion: &Deletion<'_>) -> S3Result<Option<NamedId>> {
     let expected = &deletion.expected;
     let object = &match bucket.readable(deletion.key, deletion.version).await {
         Err(error) if expected.etags.is_none() && *error.code() == S3ErrorCode::NoSuchKey => return Ok(None),
@@ -76,7 +77,12 @@ async fn delete(request: &Verified, bucket: Bucket, deletion: &Deletion<'_>) -> 
                 .if_unchanged(&found);
         }
         let error = match Box::pin(apply(request, object, change)).await {
-            Ok(marker) => return remove_empty_parents(object).await.map(|()| marker),
+            // The answer to a command has no attributes, so it lacks the id of an imported marker.
+            Ok(marker) => {
+                return remove_empty_parents(object)
+                    .await
+                    .map(|()| marker.map(|own| deletion.version.unwrap_or(own)));
+            }
             Err(error) => error,
         };
         match error.code() {
@@ -116,7 +122,7 @@ async fn find(object: &Object, expected: &Expected<'_>) -> S3Result<Option<Metad
 }
 
 /// Sends the command that deletes `object`, and returns the id of the delete marker concerned.
-async fn apply(request: &Verified, object: &Object, change: ChangeOptions) -> Result<Option<VersionId>, Error> {
+async fn apply(request: &Verified, object: &Object, change: ChangeOptions) -> Result<Option<NamedId>, Error> {
     let (names, path) = (object.bucket.names(), &object.path);
     let concerned = match object.version {
         Some(id) if request.bypasses_governance(&object.key) => {
@@ -131,7 +137,7 @@ async fn apply(request: &Verified, object: &Object, change: ChangeOptions) -> Re
         None => return request.gateway.removal.apply(object, change).await.map(|()| None),
     };
     let version = versions::info(&concerned);
-    Ok(version.is_marker.then(|| version.id()))
+    Ok(version.is_marker.then(|| NamedId::Own(version.id())))
 }
 
 /// Removes the directory at the path of `object`, if it holds no object.
@@ -200,7 +206,7 @@ pub(crate) async fn delete_many(request: &Arc<Verified>) -> S3Result<HttpRespons
     Ok(response::xml(&result.into_root("DeleteResult"), HeaderMap::new()))
 }
 
-async fn delete_named(request: &Verified, named: &ObjectIdentifier) -> S3Result<Option<VersionId>> {
+async fn delete_named(request: &Verified, named: &ObjectIdentifier) -> S3Result<Option<NamedId>> {
     if named.key.is_empty() {
         return Err(s3_error!(UserKeyMustBeSpecified, "A key cannot be empty."));
     }

@@ -20,6 +20,7 @@ use crate::errors::from_cluster;
 use crate::http::response;
 use crate::objects::attributes::{self, CHECKSUM};
 use crate::objects::checksums::{Checksum, Digests, Scheme};
+use crate::objects::imported::{NamedId, SOURCE};
 use crate::objects::versions;
 use crate::pipeline::verified::Verified;
 use crate::store::{self, Bucket, uploads};
@@ -224,14 +225,18 @@ pub(crate) async fn list_versions(request: &Verified) -> S3Result<HttpResponse> 
 }
 
 /// Returns the position after a `version` of `key`, or after all of them.
-async fn position(bucket: &Bucket, key: &str, version: Option<VersionId>) -> S3Result<String> {
+async fn position(bucket: &Bucket, key: &str, version: Option<NamedId>) -> S3Result<String> {
     let number = match (version, bucket.clone().object(key)) {
         _ if key.is_empty() => return Ok(String::new()),
-        (Some(VersionId::Number(number)), _) => number,
-        (Some(VersionId::Null), Ok(object)) if object.has_versions() => object
-            .find_version(version)
-            .await?
-            .map_or(0, |found| versions::info(&found).number),
+        (Some(NamedId::Own(VersionId::Number(number))), _) => number,
+        (Some(named), Ok(object)) if object.has_versions() => match object.own_id(named).await? {
+            Some(id) => object
+                .find_version(Some(id))
+                .await?
+                .map_or(0, |found| versions::info(&found).number),
+            // A client that deletes what it has listed needs the remaining versions of this key.
+            None => u64::MAX,
+        },
         _ => 0,
     };
     Ok(version_position(key, number))
@@ -284,7 +289,7 @@ fn describe(key: &str, found: &Metadata, is_latest: bool, detail: Detail) -> (&'
     if version.is_marker {
         return (
             "DeleteMarker",
-            with_identity(Xml::default()).text("VersionId", version.id()),
+            with_identity(Xml::default()).text("VersionId", NamedId::of(found)),
         );
     }
     let Digests { etag, checksum } = attributes::digests(found);
@@ -295,18 +300,22 @@ fn describe(key: &str, found: &Metadata, is_latest: bool, detail: Detail) -> (&'
     let object = with_identity(digests)
         .text("Size", attributes::length(found))
         .text("StorageClass", STORAGE_CLASS)
-        .optional("VersionId", is_version.then(|| version.id()));
+        .optional("VersionId", is_version.then(|| NamedId::of(found)));
     (if is_version { "Version" } else { "Contents" }, object)
 }
 
-/// Asks the masters for a page. Without [`Detail::History`], it has only the current objects.
-async fn fetch(bucket: &Bucket, query: KeyQuery, detail: Detail) -> S3Result<VersionPage> {
+/// Asks the masters for a page. Unless it is `with_history`, it has only the current objects.
+pub(crate) async fn fetch(
+    bucket: &Bucket,
+    query: KeyQuery,
+    with_history: bool,
+) -> Result<VersionPage, gabion_client::Error> {
     let latest = |ListedKey { key, metadata }| ListedVersion {
         key,
         metadata,
         is_latest: true,
     };
-    let page = if detail == Detail::History {
+    if with_history {
         bucket.client.list_versions(&bucket.path, query).await
     } else {
         let page = bucket.client.list_keys(&bucket.path, query).await;
@@ -314,10 +323,7 @@ async fn fetch(bucket: &Bucket, query: KeyQuery, detail: Detail) -> S3Result<Ver
             versions: page.keys.into_iter().map(latest).collect(),
             next: page.next,
         })
-    };
-    store::optional(page)
-        .map_err(from_cluster)?
-        .ok_or_else(|| bucket.missing())
+    }
 }
 
 /// Returns the first keys and common prefixes that follow `after`, and whether there are more.
@@ -333,10 +339,13 @@ async fn keys(
             after: Some(after).filter(|after| !after.is_empty()),
             is_recursive: selection.delimiter.as_deref() != Some("/"),
             marker_attribute: Some(DIRECTORY_MARKER.to_owned()),
-            attributes: AttributeFilter::Named(vec![ETAG.to_owned(), CHECKSUM.to_owned()]),
+            attributes: AttributeFilter::Named([ETAG, CHECKSUM, SOURCE].map(str::to_owned).into()),
             limit: selection.limit as u32,
         };
-        fetch(bucket, query, detail)
+        async move {
+            let page = store::optional(fetch(bucket, query, detail == Detail::History).await);
+            page.map_err(from_cluster)?.ok_or_else(|| bucket.missing())
+        }
     };
     if matches!(selection.delimiter.as_deref(), None | Some("/")) {
         let page = list(after.to_owned()).await?;

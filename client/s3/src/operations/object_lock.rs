@@ -14,6 +14,7 @@ use crate::documents::xml_input::malformed;
 use crate::documents::xml_output::Xml;
 use crate::errors::from_cluster;
 use crate::http::response;
+use crate::objects::imported::NamedId;
 use crate::objects::locks::{self, Lock};
 use crate::objects::{attributes, payload, versions};
 use crate::pipeline::verified::Verified;
@@ -81,7 +82,7 @@ async fn write(request: &Verified, change: VersionChange) -> S3Result<HttpRespon
         false => names.update_version(&object.path, id, change).await,
     };
     match store::unless_outdated(updated).map_err(from_cluster)? {
-        Some(_) => Ok(response::with_headers(versions::headers_of(id, false))),
+        Some(_) => Ok(response::with_headers(versions::headers_of(NamedId::of(&found), false))),
         None => Err(object.missing().await),
     }
 }

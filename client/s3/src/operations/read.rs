@@ -3,7 +3,6 @@
 use std::ops::Range;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use gabion_client::versions::VersionId;
 use gabion_client::{FileReader, Ino, Metadata};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
@@ -21,6 +20,7 @@ use crate::http::headers::{date_value, header, parameters, value};
 use crate::http::response;
 use crate::objects::attributes::{self, REDIRECT_HEADER, STORED_HEADERS};
 use crate::objects::conditions::{self, Decision};
+use crate::objects::imported::NamedId;
 use crate::objects::locks::{LEGAL_HOLD, Lock};
 use crate::objects::{part_checksums, part_sizes, versions};
 use crate::pipeline::verified::Verified;
@@ -61,7 +61,7 @@ pub(crate) async fn find_allowed(
     store: &Store,
     rights: &Rights,
     key: &str,
-    version: Option<VersionId>,
+    version: Option<NamedId>,
     need: Need,
 ) -> S3Result<(Object, Option<FileReader>, Metadata)> {
     let needs_acl = rights.check_reading(key, version)?;

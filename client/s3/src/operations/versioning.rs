@@ -78,7 +78,7 @@ pub(crate) async fn put_object_lock(request: &Arc<Verified>) -> S3Result<HttpRes
     configure(request, VersionChange::ObjectLock(default)).await
 }
 
-fn default_retention(rule: &Element) -> S3Result<DefaultRetention> {
+pub(crate) fn default_retention(rule: &Element) -> S3Result<DefaultRetention> {
     rule.allow_only(&["DefaultRetention"])?;
     let default = rule.required("DefaultRetention")?;
     default.allow_only(&["Mode", "Days", "Years"])?;

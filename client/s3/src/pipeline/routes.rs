@@ -5,7 +5,6 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use gabion_client::versions::VersionId;
 use hyper::http::request::Parts;
 use hyper::{Method, Uri};
 use s3s::path::S3Path;
@@ -14,6 +13,7 @@ use s3s::{HttpResponse, S3Result, s3_error};
 use crate::access::policy::Action;
 use crate::http::headers::parameters;
 use crate::http::normalize;
+use crate::objects::imported::NamedId;
 use crate::objects::versions;
 use crate::operations::configuration::{self as settings, absent, unused};
 use crate::operations::{
@@ -51,7 +51,7 @@ pub(crate) struct Route {
 
 impl Route {
     /// Returns the version that `uri` names. Fails rather than act on another version than the client means.
-    pub(crate) fn version(&self, uri: &Uri) -> S3Result<Option<VersionId>> {
+    pub(crate) fn version(&self, uri: &Uri) -> S3Result<Option<NamedId>> {
         let mut named =
             parameters(uri).filter(|(name, value)| name.eq_ignore_ascii_case("versionId") && !value.is_empty());
         let takes_version = self.resource == Resource::Object && self.action.and_then(Action::on_version).is_some();

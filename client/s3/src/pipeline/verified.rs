@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use futures_util::{StreamExt as _, stream};
 use gabion_client::Metadata;
-use gabion_client::versions::VersionId;
 use gabion_protocol::process::wall_ms;
 use hyper::{HeaderMap, Method, Uri};
 use parking_lot::Mutex;
@@ -19,6 +18,7 @@ use crate::http::headers::parameters;
 use crate::http::normalize;
 use crate::http::request::{RequestBody, RequestState};
 use crate::objects::hashing::HashThreads;
+use crate::objects::imported::NamedId;
 use crate::objects::versions;
 use crate::settings::SettingsCache;
 use crate::store::removal::Removal;
@@ -48,7 +48,7 @@ pub(crate) struct Verified {
     /// The key of its object; empty if the request is for a bucket.
     pub(crate) key: String,
     /// The version of that object that it names.
-    pub(crate) version: Option<VersionId>,
+    pub(crate) version: Option<NamedId>,
     pub(crate) method: Method,
     pub(crate) uri: Uri,
     /// Its headers, including those that were sent in the query.

@@ -8,7 +8,7 @@ pub(crate) mod object_changes;
 pub(crate) mod removal;
 pub(crate) mod rotation;
 pub(crate) mod uploads;
-mod versions;
+pub(crate) mod versions;
 
 use std::sync::Arc;
 
@@ -27,6 +27,7 @@ use s3s::{S3Error, S3Result, s3_error};
 use crate::access::acl;
 use crate::access::records::{self, Stamps};
 use crate::errors::{self, from_cluster};
+use crate::objects::imported::NamedId;
 use crate::objects::versions::is_archive_path;
 use crate::settings::Settings;
 use crate::store::cached::Cached;
@@ -87,7 +88,13 @@ impl Store {
         let client = &clients[0];
         client.require_change_options().await?;
         client.create_dir_all(root).await?;
-        let (root, _) = client.resolve(root).await?;
+        Self::without_creating(clients, root).await
+    }
+
+    /// As [`Self::open`], but changes nothing.
+    pub(crate) async fn without_creating(clients: Vec<Client>, root: &FsPath) -> Result<Self, Error> {
+        let client = &clients[0];
+        let root = optional(client.resolve(root).await)?.map_or_else(|| root.clone(), |(path, _)| path);
         Ok(Self {
             without_symlinks: client.without_symlinks(),
             clients,
@@ -154,9 +161,9 @@ impl Bucket {
 
     /// As [`Self::object`], for a request that needs the object to exist. A key that no file can have is simply absent, so
     /// this fails with `NoSuchKey` or `NoSuchBucket` for it.
-    pub(crate) async fn readable(self, key: &str, version: Option<VersionId>) -> S3Result<Object> {
+    pub(crate) async fn readable(self, key: &str, version: Option<NamedId>) -> S3Result<Object> {
         match self.clone().object(key) {
-            Ok(object) => object.with_version(version),
+            Ok(object) => object.with_version(version).await,
             Err(_) => Err(self.lacks(key).await),
         }
     }

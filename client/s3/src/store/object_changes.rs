@@ -10,6 +10,7 @@ use crate::access::acl::{self, Acl, Place};
 use crate::access::records;
 use crate::errors::{self, from_cluster};
 use crate::objects::attributes::{self, METADATA_GENERATION};
+use crate::objects::imported::SOURCE;
 use crate::objects::versions;
 use crate::settings::Stored;
 use crate::store::{self, ATTEMPTS_MAX, Object};
@@ -63,7 +64,10 @@ pub(crate) async fn update(object: &Object, changes: Vec<AttributeChange>) -> S3
                 None => object.bucket.names().update(&object.path, change).await,
             }
         };
-        if let Some(changed) = store::unless_outdated(changed).map_err(from_cluster)? {
+        if let Some(mut changed) = store::unless_outdated(changed).map_err(from_cluster)? {
+            // The answer to a command has no attributes, and the response needs this one for the id.
+            let source = found.attributes.extended.into_iter().filter(|(name, _)| name == SOURCE);
+            changed.attributes.extended.extend(source);
             return Ok(changed);
         }
         object.bucket.require().await?;

@@ -64,6 +64,11 @@ impl Acl {
     pub(crate) fn of_document(document: &[u8]) -> S3Result<Self> {
         let policy = Element::parse(document, "AccessControlPolicy")?;
         policy.allow_only(&["Owner", "AccessControlList"])?;
+        Self::of_policy(&policy, Some(OWNER))
+    }
+
+    /// Returns the ACL in an `AccessControlPolicy` whose `owner` has this id. MinIO leaves the id out.
+    pub(crate) fn of_policy(policy: &Element, owner: Option<&str>) -> S3Result<Self> {
         let grants = policy.required("AccessControlList")?;
         grants.allow_only(&["Grant"])?;
         let mut acl = Self::Private;
@@ -71,7 +76,7 @@ impl Acl {
             let grantee = grant.required("Grantee")?;
             let text = |name| grantee.optional(name)?.map(Element::text).transpose();
             match (text("ID")?, text("URI")?, grant.required("Permission")?.text()?) {
-                (Some(OWNER), None, _) => {}
+                (id, None, _) if id.filter(|id| !id.is_empty()) == owner && text("EmailAddress")?.is_none() => {}
                 (None, Some(EVERYONE), "READ") => acl = Self::PublicRead,
                 (id, uri, permission) => {
                     let grantee = id.or(uri).unwrap_or_default();

@@ -12,9 +12,8 @@ mod variable;
 pub(crate) use action::{Action, Class, Scope};
 pub(crate) use variable::{Head, RetentionDays};
 
-use gabion_client::versions::VersionId;
-
 use crate::http::proxies::Peer;
+use crate::objects::imported::NamedId;
 use condition::Condition;
 use pattern::Pattern;
 
@@ -64,7 +63,7 @@ pub(crate) struct Question<'a> {
     pub(crate) bucket: &'a str,
     pub(crate) target: Target<'a>,
     /// The version of the object that the request names.
-    pub(crate) version: Option<VersionId>,
+    pub(crate) version: Option<NamedId>,
     pub(crate) client: Peer,
     pub(crate) head: &'a Head,
     pub(crate) now_ms: i64,

@@ -1,6 +1,5 @@
 //! The actions that a request needs, besides the main action of its operation.
 
-use gabion_client::versions::VersionId;
 use gabion_protocol::process::wall_ms;
 use hyper::{HeaderMap, Method, Uri};
 use s3s::S3Result;
@@ -9,6 +8,7 @@ use super::Rights;
 use crate::access::acl::Acl;
 use crate::access::policy::{Action, RetentionDays, Scope, Target};
 use crate::http::headers::{header, parameter};
+use crate::objects::imported::NamedId;
 use crate::objects::locks;
 
 /// What the head of a request asks for.
@@ -18,7 +18,7 @@ pub(crate) struct Call<'a> {
     pub(crate) method: &'a Method,
     /// Empty if the request is for a bucket.
     pub(crate) key: &'a str,
-    pub(crate) version: Option<VersionId>,
+    pub(crate) version: Option<NamedId>,
     pub(crate) uri: &'a Uri,
     pub(crate) headers: &'a HeaderMap,
 }

@@ -11,7 +11,6 @@ pub(crate) mod calls;
 
 use std::sync::Arc;
 
-use gabion_client::versions::VersionId;
 use gabion_protocol::process::wall_ms;
 use hyper::{HeaderMap, StatusCode};
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
@@ -22,6 +21,7 @@ use crate::access::policy::{Action, Answer, Class, Head, Policy, Question, Reten
 use crate::errors;
 use crate::http::headers::is_true;
 use crate::http::proxies::Peer;
+use crate::objects::imported::NamedId;
 use crate::settings::{CONTESTED, Kind, Settings};
 
 /// Who has sent a request, and how.
@@ -143,13 +143,13 @@ impl Rights {
 
     /// As [`Self::check`], for the object `key` or one `version` of it. A version has actions of its own. Unlike in S3, a denial of the
     /// plain action covers it too, because naming the current version would otherwise get around that denial.
-    pub(crate) fn check_object(&self, action: Action, key: &str, version: Option<VersionId>) -> S3Result {
+    pub(crate) fn check_object(&self, action: Action, key: &str, version: Option<NamedId>) -> S3Result {
         let (verdict, action) = self.object_verdict(action, key, version);
         self.enforce(verdict, action)
     }
 
     /// Returns the verdict for [`Self::check_object`], and the action that has decided it.
-    fn object_verdict(&self, action: Action, key: &str, version: Option<VersionId>) -> (Verdict, Action) {
+    fn object_verdict(&self, action: Action, key: &str, version: Option<NamedId>) -> (Verdict, Action) {
         let decide = |action: Action| {
             self.combine(
                 action,
@@ -159,7 +159,7 @@ impl Rights {
         };
         let verdict = decide(action);
         // Policies from before versioning could not name the actions on the tags, ACL and attributes of the null version.
-        let is_plain = version == Some(VersionId::Null)
+        let is_plain = version == Some(NamedId::NULL)
             && !self.settings.is_versioned()
             && !matches!(action, Action::GetObject | Action::DeleteObject);
         match version.and_then(|_| action.on_version()) {
@@ -203,7 +203,7 @@ impl Rights {
     }
 
     /// Fails with `AccessDenied` unless `acl` is public. It belongs to an object whose reading depends on it.
-    pub(crate) fn check_public(&self, acl: Acl, version: Option<VersionId>) -> S3Result {
+    pub(crate) fn check_public(&self, acl: Acl, version: Option<NamedId>) -> S3Result {
         match acl {
             Acl::PublicRead => Ok(()),
             Acl::Private => Err(self.not_public(version)),
@@ -211,7 +211,7 @@ impl Rights {
     }
 
     /// Returns the denial for an object, or a `version` of it, that only a public ACL would have opened.
-    pub(crate) fn not_public(&self, version: Option<VersionId>) -> S3Error {
+    pub(crate) fn not_public(&self, version: Option<NamedId>) -> S3Error {
         self.denial(
             Verdict::NotGranted,
             version.map_or(Action::GetObject, |_| Action::GetObjectVersion),
@@ -232,7 +232,7 @@ impl Rights {
     }
 
     /// Returns whether reading `key` depends on the object's ACL. Fails with `AccessDenied` if it is denied anyway.
-    pub(crate) fn check_reading(&self, key: &str, version: Option<VersionId>) -> S3Result<bool> {
+    pub(crate) fn check_reading(&self, key: &str, version: Option<NamedId>) -> S3Result<bool> {
         match self.object_verdict(Action::GetObject, key, version) {
             (Verdict::IfObjectIsPublic, _) => Ok(true),
             (verdict, action) => self.enforce(verdict, action).map(|()| false),
@@ -301,7 +301,7 @@ impl Rights {
         self.combine(action, action.class(), self.answer(action, target, None))
     }
 
-    fn answer(&self, action: Action, target: Target<'_>, version: Option<VersionId>) -> Answer {
+    fn answer(&self, action: Action, target: Target<'_>, version: Option<NamedId>) -> Answer {
         self.ask(|policy, signer| {
             policy.answer(&Question {
                 signer,

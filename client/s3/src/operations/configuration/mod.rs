@@ -13,6 +13,7 @@ use s3s::{HttpResponse, S3ErrorCode, S3Result, s3_error};
 pub(crate) use creation::initial_settings;
 
 use crate::access::acl::{Acl, PUBLIC_READ, Place, PublicAccessBlock};
+use crate::access::keys::KeyStore;
 use crate::access::policy::Target;
 use crate::access::rights::Rights;
 use crate::documents::json_input;
@@ -108,7 +109,7 @@ async fn write(
     new: &Settings,
 ) -> S3Result {
     let action = request.action.expect("the request is for a bucket");
-    let newest = newest_keys(new, request).await?;
+    let newest = newest_keys(new, &request.gateway.keys).await?;
     for _ in 0..ATTEMPTS_MAX {
         let stored = Stored::read(bucket).await?;
         let rights = Rights {
@@ -189,10 +190,10 @@ fn check_effect(kind: Kind, new: &Settings, rights: &Rights) -> S3Result {
 
 /// Returns the highest numbers among the access keys that the policy in `new` names. Fails if one of them does not exist, because a
 /// denial for a misspelt key would protect nothing.
-async fn newest_keys(new: &Settings, request: &Verified) -> S3Result<NewestKeys> {
+pub(crate) async fn newest_keys(new: &Settings, keys: &KeyStore) -> S3Result<NewestKeys> {
     let mut named = Vec::new();
     for name in new.signers() {
-        let found = request.gateway.keys.find_cached(name).await;
+        let found = keys.find_cached(name).await;
         let Some(key) = found.map_err(errors::from_cluster)? else {
             return Err(s3_error!(
                 MalformedPolicy,

@@ -1,0 +1,245 @@
+//! Creates the bucket, and copies its settings.
+//!
+//! The settings that restrict access come before the first object. Two must wait until the objects are copied. Versions cannot be
+//! imported while versioning is suspended. Lifecycle rules would add delete markers of their own, so they wait for the final run.
+
+use std::sync::atomic::Ordering;
+
+use gabion_client::versions::{VersionChange, Versioning};
+use gabion_client::{AttributeChange, ChangeOptions};
+
+use super::report::Finding;
+use super::source::objects::parse_acl;
+use super::{Import, Outcome, Trouble};
+use crate::access::acl::{Acl, Ownership, PUBLIC_READ};
+use crate::access::keys::KeyStore;
+use crate::documents::xml_tree::Element;
+use crate::operations::{buckets, configuration, versioning};
+use crate::settings::{Kind, NewestKeys, Settings, Stored};
+use crate::store::{self, Store};
+
+/// The settings that Gabion has, with their subresources.
+const KINDS: [(Kind, &str); 7] = [
+    (Kind::PublicAccessBlock, "publicAccessBlock"),
+    (Kind::Ownership, "ownershipControls"),
+    (Kind::Policy, "policy"),
+    (Kind::Acl, "acl"),
+    (Kind::Cors, "cors"),
+    (Kind::Tags, "tagging"),
+    (Kind::Lifecycle, "lifecycle"),
+];
+
+/// The subresources that Gabion lacks, each with the texts that show that it is in use.
+const OTHERS: [(&str, &[&str]); 12] = [
+    ("accelerate", &[">Enabled<"]),
+    ("analytics", &["<Id>"]),
+    ("encryption", &["kms", "KMS"]),
+    ("intelligent-tiering", &["<Id>"]),
+    ("inventory", &["<Id>"]),
+    ("logging", &["<LoggingEnabled>"]),
+    ("metrics", &["<Id>"]),
+    ("notification", &["<Event>", "<EventBridgeConfiguration"]),
+    ("replication", &["<Rule>"]),
+    ("requestPayment", &[">Requester<"]),
+    ("website", &["<IndexDocument>", "<RedirectAllRequestsTo>"]),
+    ("uploads", &["<UploadId>"]),
+];
+
+/// What is left to do after the objects are copied.
+#[derive(Default)]
+pub(super) struct Pending {
+    suspends: bool,
+    lifecycle: Option<String>,
+}
+
+/// Reads the settings of the source, and gives the bucket those that come first. A dry run only reports them.
+pub(super) async fn begin(import: &mut Import, store: &Store) -> Outcome<Pending> {
+    let versioning = read_versioning(import).await?;
+    import.source.is_versioned = versioning.is_some();
+    import.source.has_object_lock = versioning.is_some_and(|versioning| versioning.has_object_lock);
+    let bucket = import.bucket.clone();
+    let mut stored = Stored::find(&bucket.client, &bucket.path, &bucket.stamps).await?;
+    let before = stored.as_ref().and_then(Stored::versioning);
+    let mut pending = Pending {
+        suspends: versioning.or(before).is_some_and(|versioning| versioning.is_suspended),
+        ..Pending::default()
+    };
+    if import.options.apply {
+        if stored.is_none() {
+            buckets::create_directory(&bucket, Vec::new(), Vec::new()).await?;
+        }
+        let mut changes = Vec::<AttributeChange>::new();
+        if versioning.or(before).is_some() && before.is_none_or(|before| before.is_suspended) {
+            changes.push(VersionChange::Enable.into());
+        }
+        let lock = versioning.filter(|wanted| wanted.has_object_lock && before != Some(*wanted));
+        changes.extend(lock.map(|wanted| VersionChange::ObjectLock(wanted.default_retention).into()));
+        if !changes.is_empty() {
+            bucket
+                .names()
+                .update(&bucket.path, store::change(None, changes))
+                .await?;
+        }
+        stored = Some(Stored::read(&bucket).await?);
+    }
+    import.directory = stored.as_ref().map(Stored::directory);
+    import.bucket.is_versioned = stored.as_ref().is_some_and(|stored| stored.versioning().is_some());
+    let keys = KeyStore::new(bucket.client.clone(), &store.root)?;
+    for (kind, name) in KINDS {
+        let old = stored.as_ref().and_then(|stored| stored.document(kind));
+        let copied = copy(import, &keys, (kind, name), old, &mut pending).await;
+        report(import, name, copied)?;
+    }
+    for (name, signs) in OTHERS {
+        let is_used = |body: bytes::Bytes| {
+            signs
+                .iter()
+                .any(|sign| memchr::memmem::find(&body, sign.as_bytes()).is_some())
+        };
+        let found = match import.source.setting(name).await.map(|body| body.is_some_and(is_used)) {
+            Ok(true) if name == "uploads" => {
+                import.report.add(
+                    Finding::Note,
+                    "the bucket",
+                    "its unfinished multipart uploads are not copied",
+                );
+                continue;
+            }
+            Ok(true) => Err(Trouble::Refused("Gabion has no such setting".to_owned())),
+            unused => unused.map(drop),
+        };
+        report(import, name, found)?;
+    }
+    Ok(pending)
+}
+
+fn subject(name: &str) -> String {
+    format!("the bucket's {name} setting")
+}
+
+fn report(import: &Import, name: &str, outcome: Outcome) -> Outcome {
+    match outcome {
+        Err(Trouble::Refused(why)) => import.report.add(Finding::Omitted, &subject(name), &why),
+        outcome => outcome?,
+    }
+    Ok(())
+}
+
+async fn read_versioning(import: &Import) -> Outcome<Option<Versioning>> {
+    let Some(body) = import.source.setting("versioning").await? else {
+        return Ok(None);
+    };
+    let document = Element::parse(&body, "VersioningConfiguration")?;
+    let Some(status) = document.word("Status")? else {
+        return Ok(None);
+    };
+    let is_foreign =
+        |child: &&Element| child.name != "Status" && !matches!(child.text(), Ok("" | "Disabled" | "false"));
+    for child in document.children().iter().filter(is_foreign) {
+        import.report.add(
+            Finding::Omitted,
+            &subject("versioning"),
+            &format!("Gabion does not support {}", child.name),
+        );
+    }
+    let mut versioning = Versioning {
+        is_suspended: status == "Suspended",
+        ..Versioning::default()
+    };
+    if let Some(body) = import.source.setting("object-lock").await? {
+        let document = Element::parse(&body, "ObjectLockConfiguration")?;
+        versioning.has_object_lock = document.word("ObjectLockEnabled")? == Some("Enabled");
+        let rule = document.optional("Rule")?.filter(|rule| !rule.children().is_empty());
+        versioning.default_retention = rule.map(versioning::default_retention).transpose()?;
+    }
+    Ok(Some(versioning))
+}
+
+/// Copies one setting. `old` is the document that the bucket has in the cluster.
+async fn copy(
+    import: &Import,
+    keys: &KeyStore,
+    (kind, name): (Kind, &str),
+    old: Option<&str>,
+    pending: &mut Pending,
+) -> Outcome {
+    let new = match (kind, import.source.setting(name).await?) {
+        (Kind::Acl, Some(body)) if parse_acl(&body)? == Acl::PublicRead => Some((
+            PUBLIC_READ.to_owned(),
+            Settings {
+                acl: Acl::PublicRead,
+                ..Settings::default()
+            },
+        )),
+        (Kind::Acl, _) | (_, None) => None,
+        (_, Some(body)) => Some(configuration::check(kind, &body, &import.bucket.name)?),
+    };
+    let Some((document, settings)) = new else {
+        match old {
+            Some(_) if import.options.delete => put(import, kind, None, NewestKeys::default()).await?,
+            Some(_) => import.report.add(
+                Finding::Gone,
+                &subject(name),
+                "the source does not have it, and --delete would remove it",
+            ),
+            None => {}
+        }
+        return Ok(());
+    };
+    if settings.is_public() {
+        let what = "it allows access without a key";
+        if !import.options.allow_public {
+            return Err(Trouble::Refused(format!("{what}; add --allow-public to keep it")));
+        }
+        import.report.add(Finding::Public, &subject(name), what);
+    }
+    if settings.ownership == Ownership::WithoutAcls {
+        import.source.has_acls.store(false, Ordering::Relaxed);
+    }
+    match kind {
+        _ if old == Some(&document) => {}
+        Kind::Lifecycle if import.options.is_final => pending.lifecycle = Some(document),
+        Kind::Lifecycle => import.report.add(
+            Finding::Note,
+            &subject(name),
+            "its rules will be turned on by the run with --final",
+        ),
+        _ => {
+            put(
+                import,
+                kind,
+                Some(&document),
+                configuration::newest_keys(&settings, keys).await?,
+            )
+            .await?
+        }
+    }
+    Ok(())
+}
+
+async fn put(import: &Import, kind: Kind, document: Option<&str>, newest: NewestKeys) -> Outcome {
+    if import.options.apply {
+        let change = Stored::read(&import.bucket).await?.change(kind, document, newest);
+        import.bucket.names().update(&import.bucket.path, change).await?;
+    }
+    Ok(())
+}
+
+/// Gives the bucket its remaining settings, and waits until all gateways use them.
+pub(super) async fn finish(import: &Import, pending: Pending) -> Outcome {
+    if !import.options.apply {
+        return Ok(());
+    }
+    if pending.suspends {
+        import
+            .bucket
+            .names()
+            .update(&import.bucket.path, ChangeOptions::from(VersionChange::Suspend))
+            .await?;
+    }
+    if let Some(document) = &pending.lifecycle {
+        put(import, Kind::Lifecycle, Some(document), NewestKeys::default()).await?;
+    }
+    configuration::wait_for_gateways().await;
+    Ok(())
+}

@@ -1,0 +1,213 @@
+//! Lists the versions in the source, key by key.
+
+use std::collections::BTreeMap;
+
+use percent_encoding::percent_decode_str;
+
+use super::{Call, Source};
+use crate::documents::xml_tree::Element;
+use crate::import::plan::{Listed, NULL};
+use crate::import::{Outcome, Trouble};
+
+/// The most versions of one key. They are held in memory together.
+pub(in crate::import) const VERSIONS_MAX: usize = 100_000;
+const PAGE_LENGTH: usize = 1000;
+
+/// The versions of a key from the oldest to the newest; `None` if there are more than [`VERSIONS_MAX`].
+pub(in crate::import) type History = Option<Vec<Listed>>;
+
+struct Entry {
+    key: String,
+    listed: Listed,
+    is_latest: bool,
+}
+
+/// A position in a listing.
+pub(in crate::import) struct Listing<'a> {
+    source: &'a Source,
+    prefix: &'a str,
+    page_length: usize,
+    /// The parameters that ask for the next page; `None` after the last one.
+    next: Option<Vec<(&'static str, String)>>,
+    /// The keys that have been listed and not yet returned. The versions of one may continue on the next page.
+    pending: BTreeMap<String, Vec<Entry>>,
+}
+
+impl Source {
+    pub(in crate::import) fn listing(&self) -> Listing<'_> {
+        self.listing_of("", PAGE_LENGTH)
+    }
+
+    fn listing_of<'a>(&'a self, prefix: &'a str, page_length: usize) -> Listing<'a> {
+        Listing {
+            source: self,
+            prefix,
+            page_length,
+            next: Some(Vec::new()),
+            pending: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the versions that `key` has now.
+    pub(in crate::import) async fn history(&self, key: &str) -> Outcome<History> {
+        self.in_order(key, self.entries_of(key, 100).await?).await
+    }
+
+    async fn entries_of(&self, key: &str, page_length: usize) -> Outcome<Vec<Entry>> {
+        let (mut listing, mut own) = (self.listing_of(key, page_length), Vec::new());
+        while let Some(page) = listing.page().await? {
+            let has_others = page.iter().any(|entry| entry.key != key);
+            own.extend(page.into_iter().filter(|entry| entry.key == key));
+            if has_others || own.len() > VERSIONS_MAX {
+                break;
+            }
+        }
+        Ok(own)
+    }
+
+    /// Orders the `entries` of `key`. Some stores list the delete markers of a page after all its versions, so they are merged by
+    /// their times. Where those are equal, pages of one entry show the order.
+    async fn in_order(&self, key: &str, entries: Vec<Entry>) -> Outcome<History> {
+        if entries.len() > VERSIONS_MAX {
+            return Ok(None);
+        }
+        let (markers, versions): (Vec<_>, Vec<_>) =
+            entries.into_iter().partition(|entry| entry.listed.content.is_none());
+        let (mut markers, mut versions) = (markers.into_iter().peekable(), versions.into_iter().peekable());
+        let (mut merged, rank) = (Vec::new(), |entry: &Entry| (entry.is_latest, entry.listed.created_ms));
+        loop {
+            merged.push(match (markers.peek().map(rank), versions.peek().map(rank)) {
+                (None, None) => break,
+                (marker, version) if marker == version => {
+                    merged = self.entries_of(key, 1).await?.into_iter().map(Some).collect();
+                    break;
+                }
+                (marker, version) if marker > version => markers.next(),
+                _ => versions.next(),
+            });
+        }
+        Ok(Some(
+            merged.into_iter().rev().flatten().map(|entry| entry.listed).collect(),
+        ))
+    }
+}
+
+impl Listing<'_> {
+    /// Returns the keys whose versions the next page completes, sorted. Returns `None` at the end.
+    pub(in crate::import) async fn next(&mut self) -> Outcome<Option<Vec<(String, History)>>> {
+        let Some(page) = self.page().await? else {
+            return Ok(None);
+        };
+        for entry in page {
+            let entries = self.pending.entry(entry.key.clone()).or_default();
+            if entries.len() <= VERSIONS_MAX {
+                entries.push(entry);
+            }
+        }
+        // MinIO adds a suffix to the marker, and other stores do not sort their keys by bytes.
+        let open = self
+            .next
+            .as_ref()
+            .filter(|_| self.source.is_versioned)
+            .and_then(|next| {
+                let mut keys = self.pending.keys().rev();
+                keys.clone()
+                    .find(|key| next[0].1.starts_with(*key))
+                    .or_else(|| keys.next())
+                    .cloned()
+            });
+        let open = open.and_then(|key| self.pending.remove_entry(&key));
+        let mut complete = Vec::new();
+        for (key, entries) in std::mem::replace(&mut self.pending, open.into_iter().collect()) {
+            let history = self.source.in_order(&key, entries).await?;
+            complete.push((key, history));
+        }
+        Ok(Some(complete))
+    }
+
+    /// Returns the next page, which may be empty.
+    async fn page(&mut self) -> Outcome<Option<Vec<Entry>>> {
+        let Some(position) = self.next.take() else {
+            return Ok(None);
+        };
+        let (kind, root) = match self.source.is_versioned {
+            true => (("versions", ""), "ListVersionsResult"),
+            false => (("list-type", "2"), "ListBucketResult"),
+        };
+        let length = self.page_length.to_string();
+        let mut query = vec![
+            kind,
+            ("encoding-type", "url"),
+            ("max-keys", &length),
+            ("prefix", self.prefix),
+        ];
+        query.extend(position.iter().map(|(name, value)| (*name, value.as_str())));
+        let answer = self
+            .source
+            .send(Call {
+                query: &query,
+                ..Call::default()
+            })
+            .await?
+            .success()?;
+        let page = Element::parse(&answer.body, root)?;
+        let is_encoded = page.word("EncodingType")? == Some("url");
+        let decode = |text: &str| match is_encoded {
+            true => percent_decode_str(&text.replace('+', " "))
+                .decode_utf8_lossy()
+                .into_owned(),
+            false => text.to_owned(),
+        };
+        let listed = page
+            .children()
+            .iter()
+            .filter(|child| matches!(child.name.as_str(), "Version" | "DeleteMarker" | "Contents"));
+        let entries = listed
+            .map(|listed| entry(listed, decode(listed.required("Key")?.text()?)))
+            .collect::<Outcome<Vec<_>>>()?;
+        if page.value("IsTruncated")? == Some(true) {
+            let text = |name| {
+                Ok::<_, Trouble>(
+                    page.optional(name)?
+                        .map(Element::text)
+                        .transpose()?
+                        .filter(|text| !text.is_empty()),
+                )
+            };
+            let markers = [
+                ("continuation-token", text("NextContinuationToken")?.map(str::to_owned)),
+                ("key-marker", text("NextKeyMarker")?.map(decode)),
+                ("version-id-marker", text("NextVersionIdMarker")?.map(str::to_owned)),
+            ];
+            let next = Vec::from_iter(markers.into_iter().filter_map(|(name, value)| Some((name, value?))));
+            if next.is_empty() || next == position {
+                return Err(Trouble::Refused(
+                    "the source says that its listing continues, but not where".to_owned(),
+                ));
+            }
+            self.next = Some(next);
+        }
+        Ok(Some(entries))
+    }
+}
+
+fn entry(element: &Element, key: String) -> Outcome<Entry> {
+    let time = element
+        .word("LastModified")?
+        .and_then(|text| text.parse::<jiff::Timestamp>().ok());
+    let time = time.ok_or_else(|| Trouble::Refused(format!("the source lists {key:?} without a valid time")))?;
+    let (etag, length) = (
+        element.word("ETag")?.unwrap_or_default(),
+        element.value("Size")?.unwrap_or(0),
+    );
+    let listed = Listed {
+        id: element.word("VersionId")?.unwrap_or(NULL).to_owned(),
+        created_ms: time.as_millisecond(),
+        content: (element.name != "DeleteMarker").then(|| (etag.trim_matches('"').to_owned(), length)),
+    };
+    Ok(Entry {
+        key,
+        listed,
+        is_latest: element.value("IsLatest")? == Some(true),
+    })
+}

@@ -1,0 +1,354 @@
+//! Sends requests to the other store, and repeats those that fail for a passing reason.
+//!
+//! `reqsign` finds the credentials and signs, and `reqwest` sends. Amazon's SDK would hide two things that an import needs. It sorts
+//! the versions and the delete markers of a listing into separate lists, which loses their order. It also drops the elements of a
+//! setting that it does not know, which must be reported instead.
+
+pub(super) mod listing;
+pub(super) mod objects;
+
+use std::error::Error as _;
+use std::sync::atomic::AtomicBool;
+use std::time::{Duration, Instant};
+
+use bytes::{Bytes, BytesMut};
+use gabion_client::ErrorCode;
+use gabion_client::terminal::Failure;
+use hyper::header::{RETRY_AFTER, SERVER};
+use hyper::{HeaderMap, Method, Request, StatusCode};
+use parking_lot::Mutex;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use reqsign_aws_v4::{Credential, DefaultCredentialProvider, EMPTY_STRING_SHA256, RequestSigner};
+use reqsign_core::{Context, OsEnv, Signer};
+use reqwest::Url;
+
+use super::{Arguments, Outcome, Trouble};
+use crate::command::args::DEFAULT_REGION;
+use crate::documents::xml_tree::Element;
+use crate::http::headers::header;
+
+/// How long a request is repeated while the store throttles it or cannot be reached.
+const PATIENCE: Duration = Duration::from_secs(300);
+/// The same for the first request, whose failure is more likely a wrong address.
+const FIRST_PATIENCE: Duration = Duration::from_secs(3);
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(20);
+/// A connection that delivers nothing for this long has failed.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+/// How often the credentials are read again for one request, and how often a request is sent that the store fails to answer.
+const ATTEMPTS_MAX: u32 = 5;
+/// The longest answer. A page of a listing with the longest keys has less.
+const BODY_BYTES_MAX: usize = 16 << 20;
+
+const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+const IN_PATH: &AsciiSet = &IN_QUERY.remove(b'/');
+
+/// A bucket in another store.
+pub(super) struct Source {
+    http: reqwest::Client,
+    /// The URL of the bucket, without a slash at its end.
+    url: String,
+    region: String,
+    /// It keeps the credentials until they expire.
+    signer: Mutex<Signer<Credential>>,
+    patience: Duration,
+    pub(super) is_versioned: bool,
+    pub(super) has_object_lock: bool,
+    /// Whether the response to a read says how many tags the object has.
+    counts_tags: bool,
+    /// Whether objects can have ACLs.
+    pub(super) has_acls: AtomicBool,
+    /// Whether the credentials are known to allow reading tags and locks.
+    is_allowed_everything: AtomicBool,
+}
+
+/// One request. An empty key stands for the bucket.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Call<'a> {
+    pub(super) is_head: bool,
+    pub(super) key: &'a str,
+    pub(super) query: &'a [(&'a str, &'a str)],
+    pub(super) headers: &'a [(&'static str, &'a str)],
+}
+
+#[derive(Debug)]
+pub(super) struct Answer {
+    pub(super) status: StatusCode,
+    pub(super) headers: HeaderMap,
+    pub(super) body: Bytes,
+}
+
+impl Answer {
+    fn error_field(&self, name: &str) -> Option<String> {
+        let error = Element::parse(&self.body, "Error").ok()?;
+        error.word(name).ok().flatten().map(str::to_owned)
+    }
+
+    /// Returns S3's name of the error, which may be empty.
+    pub(super) fn code(&self) -> String {
+        let in_header = || header(&self.headers, "x-minio-error-code").map(str::to_owned);
+        self.error_field("Code").or_else(in_header).unwrap_or_default()
+    }
+
+    /// Returns this answer if it is no error.
+    pub(super) fn success(self) -> Outcome<Self> {
+        match self.status.is_success() {
+            true => Ok(self),
+            false => Err(Trouble::Refused(self.describe())),
+        }
+    }
+
+    /// Whether the store lacks the operation, or the thing that it asks for.
+    pub(super) fn is_absent(&self) -> bool {
+        matches!(self.status.as_u16(), 404 | 405 | 501) && self.code() != "NoSuchBucket"
+    }
+
+    fn describe(&self) -> String {
+        match self.error_field("Message") {
+            Some(message) => format!("the source answers {}: {}", self.code(), message.trim_end_matches('.')),
+            None => format!("the source answers {}", self.status),
+        }
+    }
+}
+
+impl Source {
+    /// Finds the bucket and its region. Fails if it cannot be reached.
+    pub(super) async fn connect(options: &Arguments) -> Outcome<Self> {
+        let (http, region) = (
+            http_client(options)?,
+            options.region.as_deref().unwrap_or(DEFAULT_REGION),
+        );
+        let mut source = Self {
+            url: bucket_url(options.endpoint.as_ref(), &options.source, region),
+            signer: Mutex::new(signer(&http, region)),
+            region: region.to_owned(),
+            http,
+            patience: FIRST_PATIENCE,
+            is_versioned: false,
+            has_object_lock: false,
+            counts_tags: false,
+            has_acls: AtomicBool::new(true),
+            is_allowed_everything: AtomicBool::new(false),
+        };
+        let first = Call {
+            query: &[("max-keys", "1")],
+            ..Call::default()
+        };
+        let mut answer = source.send(first).await?;
+        let region = header(&answer.headers, "x-amz-bucket-region").map(str::to_owned);
+        if let Some(region) = region
+            .or_else(|| answer.error_field("Region"))
+            .filter(|_| !answer.status.is_success())
+        {
+            source.url = bucket_url(options.endpoint.as_ref(), &options.source, &region);
+            (source.signer, source.region) = (Mutex::new(signer(&source.http, &region)), region);
+            answer = source.send(first).await?;
+        }
+        let answer = answer.success()?;
+        if Element::parse(&answer.body, "ListBucketResult").is_err() {
+            return Err(Trouble::Refused(format!(
+                "{} is not the S3 interface of a store; check the port",
+                source.url
+            )));
+        }
+        let server = header(&answer.headers, SERVER.as_str()).unwrap_or_default();
+        source.counts_tags = server.starts_with("MinIO") || server == "AmazonS3";
+        // MinIO answers every request for an ACL with the same document.
+        source.has_acls = AtomicBool::new(!server.starts_with("MinIO"));
+        source.patience = PATIENCE;
+        Ok(source)
+    }
+
+    /// Returns the store's answer to `call`, which may be an error that waiting does not cure.
+    pub(super) async fn send(&self, call: Call<'_>) -> Outcome<Answer> {
+        let (began, mut pause, mut renewals, mut faults) = (Instant::now(), FIRST_PAUSE, 0, 0);
+        let with_first_byte = [call.headers, &[("range", "bytes=0-0")]].concat();
+        loop {
+            let (why, asked_pause) = match self.attempt(call).await? {
+                Err(why) => (why, None),
+                // The answer to HEAD has no body, so only a GET shows whether the credentials have expired.
+                Ok(answer) if call.is_head && matches!(answer.status.as_u16(), 400 | 403) => {
+                    let as_get = Call {
+                        is_head: false,
+                        headers: &with_first_byte,
+                        ..call
+                    };
+                    let explained = Box::pin(self.send(as_get)).await?;
+                    renewals += 1;
+                    match explained.status.is_success() {
+                        true if renewals == 1 => continue,
+                        true => return Ok(answer),
+                        false => return Ok(explained),
+                    }
+                }
+                Ok(answer) if !answer.status.is_success() && is_about_credentials(&answer.code()) => {
+                    renewals += 1;
+                    if renewals == ATTEMPTS_MAX {
+                        let help = "renew or correct the credentials, and run the command again; it continues where it has stopped";
+                        return Err(Trouble::Fatal(Failure::code(
+                            ErrorCode::WrongKey,
+                            answer.describe(),
+                            help,
+                        )));
+                    }
+                    *self.signer.lock() = signer(&self.http, &self.region);
+                    (answer.describe(), None)
+                }
+                Ok(answer) => {
+                    faults += u32::from(answer.status == StatusCode::INTERNAL_SERVER_ERROR);
+                    if !matches!(answer.status.as_u16(), 408 | 429 | 500 | 502..=504) || faults == ATTEMPTS_MAX {
+                        return Ok(answer);
+                    }
+                    let seconds = header(&answer.headers, RETRY_AFTER.as_str()).and_then(|text| text.parse().ok());
+                    (answer.describe(), seconds.map(Duration::from_secs))
+                }
+            };
+            if began.elapsed() > self.patience {
+                let help =
+                    "check --endpoint and the store, and run the command again; it continues where it has stopped";
+                return Err(Trouble::Fatal(Failure::code(
+                    ErrorCode::Timeout,
+                    format!("cannot read {}: {why}", self.url),
+                    help,
+                )));
+            }
+            tokio::time::sleep(
+                asked_pause
+                    .unwrap_or_else(|| pause.mul_f64(0.5 + fastrand::f64()))
+                    .min(PAUSE_MAX),
+            )
+            .await;
+            pause = PAUSE_MAX.min(pause * 2);
+        }
+    }
+
+    /// Sends `call` once. The inner error describes a failure of the connection.
+    async fn attempt(&self, call: Call<'_>) -> Outcome<Result<Answer, String>> {
+        let query = call
+            .query
+            .iter()
+            .map(|(name, value)| format!("{name}={}", utf8_percent_encode(value, IN_QUERY)));
+        let (path, query) = (utf8_percent_encode(call.key, IN_PATH), Vec::from_iter(query).join("&"));
+        let url = format!("{}/{path}{}{query}", self.url, if query.is_empty() { "" } else { "?" });
+        let request = Request::builder()
+            .method(if call.is_head { Method::HEAD } else { Method::GET })
+            .uri(url);
+        let headers = call
+            .headers
+            .iter()
+            .chain(&[("x-amz-content-sha256", EMPTY_STRING_SHA256)]);
+        let request = headers.fold(request, |request, (name, value)| request.header(*name, *value));
+        let (mut head, ()) = request
+            .body(())
+            .map_err(|error| Trouble::Refused(error.to_string()))?
+            .into_parts();
+        let signer = self.signer.lock().clone();
+        if let Err(error) = signer.sign(&mut head, None).await {
+            return Ok(Err(format!(
+                "no credentials were found ({error}); set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE"
+            )));
+        }
+        let received = async {
+            let mut response = self
+                .http
+                .request(head.method, head.uri.to_string())
+                .headers(head.headers)
+                .send()
+                .await?;
+            let mut body =
+                BytesMut::with_capacity((response.content_length().unwrap_or(0) as usize).min(BODY_BYTES_MAX));
+            while body.len() <= BODY_BYTES_MAX
+                && let Some(bytes) = response.chunk().await?
+            {
+                body.extend_from_slice(&bytes);
+            }
+            let (status, headers) = (response.status(), std::mem::take(response.headers_mut()));
+            Ok(Answer {
+                status,
+                headers,
+                body: body.freeze(),
+            })
+        };
+        Ok(received.await.map_err(|error: reqwest::Error| {
+            let causes = std::iter::successors(error.source(), |cause| (*cause).source());
+            causes.last().map_or_else(|| error.to_string(), ToString::to_string)
+        }))
+    }
+
+    /// Returns the body of the bucket's subresource `name`, or `None` if it has none.
+    pub(super) async fn setting(&self, name: &str) -> Outcome<Option<Bytes>> {
+        let answer = self
+            .send(Call {
+                query: &[(name, "")],
+                ..Call::default()
+            })
+            .await?;
+        // A store that does not know the parameter may ignore it, and list the bucket.
+        if answer.is_absent() || Element::parse(&answer.body, "ListBucketResult").is_ok() {
+            return Ok(None);
+        }
+        Ok(Some(answer.success()?.body).filter(|body| !body.is_empty()))
+    }
+}
+
+fn is_about_credentials(code: &str) -> bool {
+    matches!(
+        code,
+        "ExpiredToken"
+            | "InvalidToken"
+            | "InvalidTokenId"
+            | "TokenRefreshRequired"
+            | "InvalidAccessKeyId"
+            | "SignatureDoesNotMatch"
+    )
+}
+
+fn bucket_url(endpoint: Option<&Url>, bucket: &str, region: &str) -> String {
+    match endpoint {
+        Some(endpoint) => format!("{}/{bucket}", endpoint.as_str().trim_end_matches('/')),
+        // Amazon's certificates do not cover such names.
+        None if bucket.contains('.') || !s3s::path::check_bucket_name(bucket) => {
+            format!("https://s3.{region}.amazonaws.com/{bucket}")
+        }
+        None => format!("https://{bucket}.s3.{region}.amazonaws.com"),
+    }
+}
+
+fn signer(http: &reqwest::Client, region: &str) -> Signer<Credential> {
+    let context = Context::new()
+        .with_crypto(reqsign_crypto_rustcrypto::RustCryptoProvider::new())
+        .with_env(OsEnv)
+        .with_file_read(reqsign_file_read_tokio::TokioFileRead)
+        .with_command_execute(reqsign_command_execute_tokio::TokioCommandExecute)
+        .with_http_send(reqsign_http_send_reqwest::ReqwestHttpSend::new(http.clone()));
+    Signer::new(
+        context,
+        DefaultCredentialProvider::new(),
+        RequestSigner::new("s3", region),
+    )
+}
+
+fn http_client(options: &Arguments) -> Outcome<reqwest::Client> {
+    gabion_protocol::https::provide_for_clients();
+    let mut certificates = Vec::new();
+    if let Some(path) = &options.ca_file {
+        let text =
+            std::fs::read(path).map_err(|error| Trouble::Fatal(Failure::local("read", path.display(), &error)))?;
+        certificates = reqwest::Certificate::from_pem_bundle(&text).unwrap_or_default();
+        if certificates.is_empty() {
+            return Err(Trouble::Refused(format!(
+                "{} contains no certificate in PEM format",
+                path.display()
+            )));
+        }
+    }
+    let builder = || {
+        let builder = reqwest::Client::builder().redirect(reqwest::redirect::Policy::none());
+        builder.connect_timeout(FIRST_PATIENCE).read_timeout(SILENCE_MAX)
+    };
+    // A small container has no certificates of its own.
+    let with_system = builder().tls_certs_merge(certificates.clone()).build();
+    with_system
+        .or_else(|_| builder().tls_certs_only(certificates).build())
+        .map_err(|error| Trouble::Refused(error.to_string()))
+}

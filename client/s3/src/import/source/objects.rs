@@ -1,0 +1,225 @@
+//! Reads one version in the source: its bytes, and everything that describes it.
+
+use std::ops::Range;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use gabion_client::ErrorCode;
+use gabion_client::terminal::Failure;
+use hyper::{HeaderMap, StatusCode};
+use s3s::dto::Tag;
+
+use super::{Answer, Call, Source};
+use crate::access::acl::Acl;
+use crate::documents::xml_tree::Element;
+use crate::http::headers::header;
+use crate::import::{Outcome, Trouble};
+use crate::objects::part_sizes::PARTS_MAX;
+use crate::settings;
+
+/// The number of parts whose lengths are asked for at the same time.
+const PARTS_AT_ONCE: usize = 8;
+
+/// A version that has bytes.
+#[derive(Debug, Clone)]
+pub(in crate::import) struct Original {
+    pub(in crate::import) key: String,
+    pub(in crate::import) id: String,
+    pub(in crate::import) etag: String,
+    pub(in crate::import) length: u64,
+}
+
+impl Source {
+    /// Sends a request about `original`. Fails with [`Trouble::Changed`] if that has been replaced or deleted.
+    async fn ask(&self, original: &Original, call: Call<'_>) -> Outcome<Answer> {
+        let version = self.is_versioned.then_some(("versionId", original.id.as_str()));
+        let query = Vec::from_iter(call.query.iter().copied().chain(version));
+        let answer = self
+            .send(Call {
+                key: &original.key,
+                query: &query,
+                ..call
+            })
+            .await?;
+        let is_gone = answer.status == StatusCode::NOT_FOUND
+            && matches!(answer.code().as_str(), "" | "NoSuchKey" | "NoSuchVersion");
+        let is_read = call.query.is_empty();
+        let has_other_etag =
+            header(&answer.headers, "etag").is_some_and(|etag| etag.trim_matches('"') != original.etag);
+        match is_gone || is_read && (has_other_etag || answer.status == StatusCode::RANGE_NOT_SATISFIABLE) {
+            true => Err(Trouble::Changed),
+            false => Ok(answer),
+        }
+    }
+
+    /// Returns the headers of `original`, and its bytes if they are wanted.
+    pub(in crate::import) async fn read(&self, original: &Original, with_bytes: bool) -> Outcome<Answer> {
+        let headers = &[("x-amz-checksum-mode", "ENABLED"), ("accept-encoding", "identity")];
+        let answer = self
+            .ask(
+                original,
+                Call {
+                    is_head: !with_bytes,
+                    headers,
+                    ..Call::default()
+                },
+            )
+            .await?
+            .success()?;
+        require_length(answer, if with_bytes { original.length } else { 0 })
+    }
+
+    pub(in crate::import) async fn read_range(&self, original: &Original, range: Range<u64>) -> Outcome<Bytes> {
+        let text = format!("bytes={}-{}", range.start, range.end - 1);
+        let headers = &[("range", text.as_str()), ("accept-encoding", "identity")];
+        let answer = self
+            .ask(
+                original,
+                Call {
+                    headers,
+                    ..Call::default()
+                },
+            )
+            .await?
+            .success()?;
+        Ok(require_length(answer, range.end - range.start)?.body)
+    }
+
+    /// Returns the lengths of the parts in which `original` was uploaded; `None` if it has none, or the store does not tell them.
+    pub(in crate::import) async fn parts(&self, original: &Original) -> Outcome<Option<Vec<u64>>> {
+        let count = match original
+            .etag
+            .split_once('-')
+            .and_then(|(_, count)| count.parse::<i32>().ok())
+        {
+            Some(1) => return Ok(Some(vec![original.length])),
+            Some(count @ 2..=PARTS_MAX) => count,
+            _ => return Ok(None),
+        };
+        let length_of = |number: i32| async move {
+            let query = &[("partNumber", &*number.to_string())];
+            let answer = self
+                .ask(
+                    original,
+                    Call {
+                        is_head: true,
+                        query,
+                        ..Call::default()
+                    },
+                )
+                .await?;
+            let length = header(&answer.headers, "content-length").and_then(|text| text.parse::<u64>().ok());
+            Ok::<_, Trouble>(length.filter(|_| answer.status.is_success()))
+        };
+        let lengths: Vec<_> = stream::iter(1..=count)
+            .map(length_of)
+            .buffered(PARTS_AT_ONCE)
+            .try_collect()
+            .await?;
+        let lengths = lengths.into_iter().collect::<Option<Vec<_>>>();
+        Ok(lengths.filter(|lengths| lengths.iter().copied().try_fold(0, u64::checked_add) == Some(original.length)))
+    }
+
+    /// Returns the tags of `original`, which was read with these `headers`.
+    pub(in crate::import) async fn tags(&self, original: &Original, headers: &HeaderMap) -> Outcome<Vec<Tag>> {
+        self.require_rights(original).await?;
+        if self.counts_tags && header(headers, "x-amz-tagging-count").is_none_or(|count| count == "0") {
+            return Ok(Vec::new());
+        }
+        match self
+            .ask(
+                original,
+                Call {
+                    query: &[("tagging", "")],
+                    ..Call::default()
+                },
+            )
+            .await?
+        {
+            answer if answer.is_absent() => Ok(Vec::new()),
+            answer => Ok(settings::tags(&Element::parse(&answer.success()?.body, "Tagging")?)?),
+        }
+    }
+
+    /// Fails unless the credentials may read tags and locks. Otherwise the store would leave their headers out without saying so.
+    async fn require_rights(&self, original: &Original) -> Outcome {
+        if self.is_allowed_everything.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let locks = ["retention", "legal-hold"].into_iter().filter(|_| self.has_object_lock);
+        for name in locks.chain(["tagging"]) {
+            if self
+                .ask(
+                    original,
+                    Call {
+                        query: &[(name, "")],
+                        ..Call::default()
+                    },
+                )
+                .await?
+                .status
+                == StatusCode::FORBIDDEN
+            {
+                let message = format!("the credentials may not read the {name} of objects in the source");
+                return Err(Trouble::Fatal(Failure::code(
+                    ErrorCode::WrongRole,
+                    message,
+                    "allow them s3:Get* and s3:List* on the bucket",
+                )));
+            }
+        }
+        self.is_allowed_everything.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    pub(in crate::import) async fn acl(&self, original: &Original) -> Outcome<Acl> {
+        if !self.has_acls.load(Ordering::Relaxed) {
+            return Ok(Acl::Private);
+        }
+        let answer = self
+            .ask(
+                original,
+                Call {
+                    query: &[("acl", "")],
+                    ..Call::default()
+                },
+            )
+            .await?;
+        if answer.is_absent() {
+            self.has_acls.store(false, Ordering::Relaxed);
+            return Ok(Acl::Private);
+        }
+        parse_acl(&answer.success()?.body)
+    }
+}
+
+/// Returns the ACL in a `document` of the source.
+pub(in crate::import) fn parse_acl(document: &[u8]) -> Outcome<Acl> {
+    let policy = Element::parse(document, "AccessControlPolicy")?;
+    let owner = policy
+        .optional("Owner")?
+        .map(|owner| owner.word("ID"))
+        .transpose()?
+        .flatten();
+    let grants = policy
+        .optional("AccessControlList")?
+        .map(Element::children)
+        .unwrap_or_default();
+    // MinIO names an owner, but no grantee.
+    let has_ids = grants
+        .iter()
+        .flat_map(|grant| grant.all("Grantee"))
+        .any(|grantee| grantee.word("ID").is_ok_and(|id| id.is_some()));
+    Ok(Acl::of_policy(&policy, owner.filter(|_| has_ids))?)
+}
+
+fn require_length(answer: Answer, length: u64) -> Outcome<Answer> {
+    match answer.body.len() as u64 == length {
+        true => Ok(answer),
+        false => Err(Trouble::Refused(format!(
+            "the source has sent {} bytes instead of {length}",
+            answer.body.len()
+        ))),
+    }
+}

@@ -1,0 +1,192 @@
+//! Pairs the keys in the source with those in the cluster, and works on many of them at the same time.
+//!
+//! Both listings are read side by side. Not every store sorts its keys by their bytes, so a key that comes late is looked up by
+//! itself, and a key that seems to be gone is asked for again.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use gabion_client::objects::DIRECTORY_MARKER;
+use gabion_client::terminal::Failure;
+use gabion_client::versions::ListedVersion;
+use gabion_client::{AttributeFilter, KeyQuery, Metadata};
+use gabion_protocol::limits::LIST_PAGE_MAX;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::key::{self, STORED_ATTRIBUTES};
+use super::report::Finding;
+use super::source::listing::VERSIONS_MAX;
+use super::{Import, Outcome, Trouble};
+use crate::objects::imported;
+use crate::operations::listing;
+
+/// Imports all keys.
+pub(super) async fn all_keys(import: &Arc<Import>) -> Outcome {
+    let (sender, mut pages) = mpsc::channel(1);
+    let reader = Arc::clone(import);
+    let reader = AbortOnDropHandle::new(tokio::spawn(async move {
+        let mut listing = reader.source.listing();
+        while let Some(page) = listing.next().await?
+            && sender.send(page).await.is_ok()
+        {}
+        Ok::<_, Trouble>(())
+    }));
+    let mut stored = StoredKeys {
+        import,
+        next: import.directory.map(|_| None),
+        page: VecDeque::new(),
+    };
+    let mut jobs = Jobs {
+        import,
+        running: JoinSet::new(),
+        versions: 0,
+    };
+    let (mut highest, mut above) = (String::new(), Vec::<(String, bool)>::new());
+    while let Some(page) = pages.recv().await {
+        for (key, history) in page {
+            import.report.count(|totals| totals.keys += 1);
+            let mut copies = None;
+            if key > highest {
+                copies = Some(Vec::new());
+                while let Some((other, versions)) = stored.next_until(Some(&key)).await? {
+                    match other == key {
+                        true => copies = Some(versions),
+                        false => jobs.check_gone(other, &versions).await?,
+                    }
+                }
+                highest.clone_from(&key);
+            }
+            let Some(history) = history else {
+                import.report.add(
+                    Finding::Omitted,
+                    &key,
+                    &format!("it has more than {VERSIONS_MAX} versions"),
+                );
+                continue;
+            };
+            above.retain(|(other, _)| key.starts_with(other.as_str()));
+            match above.iter().position(|(other, _)| key[other.len()..].starts_with('/')) {
+                Some(at) if above[at].1 => {
+                    let why = format!("the key {:?} is a file, so it cannot also be a directory", above[at].0);
+                    import.report.add(Finding::Omitted, &key, &why);
+                    continue;
+                }
+                // That key must get its delete marker first.
+                Some(at) => {
+                    jobs.wait_until(|jobs| jobs.running.is_empty()).await?;
+                    above.remove(at);
+                }
+                None => {}
+            }
+            if !key.ends_with('/') {
+                above.push((
+                    key.clone(),
+                    history.last().is_some_and(|newest| newest.content.is_some()),
+                ));
+            }
+            let versions = history.len() + copies.as_ref().map_or(0, Vec::len);
+            jobs.start(versions, key::import(Arc::clone(import), key, history, copies))
+                .await?;
+        }
+    }
+    reader.await.map_err(|error| Trouble::Fatal(Failure::defect(error)))??;
+    while let Some((key, versions)) = stored.next_until(None).await? {
+        jobs.check_gone(key, &versions).await?;
+    }
+    jobs.wait_until(|jobs| jobs.running.is_empty()).await
+}
+
+/// The keys that are being imported.
+struct Jobs<'a> {
+    import: &'a Arc<Import>,
+    /// Each returns its share of [`Self::versions`].
+    running: JoinSet<Result<usize, Failure>>,
+    /// The number of versions that they hold in memory.
+    versions: usize,
+}
+
+impl Jobs<'_> {
+    async fn start(
+        &mut self,
+        versions: usize,
+        job: impl Future<Output = Result<(), Failure>> + Send + 'static,
+    ) -> Outcome {
+        let has_room = |jobs: &Self| {
+            jobs.running.len() < jobs.import.options.jobs.into() && jobs.versions + versions <= VERSIONS_MAX
+        };
+        self.wait_until(|jobs| jobs.running.is_empty() || has_room(jobs))
+            .await?;
+        self.versions += versions;
+        let job = Box::pin(job);
+        self.running.spawn(async move { job.await.map(|()| versions) });
+        Ok(())
+    }
+
+    /// Handles a key that only the cluster has listed so far.
+    async fn check_gone(&mut self, key: String, versions: &[Metadata]) -> Outcome {
+        match versions.iter().any(|found| imported::original(found).is_some()) {
+            true => {
+                self.start(versions.len(), key::remove_if_gone(Arc::clone(self.import), key))
+                    .await
+            }
+            false => Ok(()),
+        }
+    }
+
+    async fn wait_until(&mut self, is_done: impl Fn(&Self) -> bool) -> Outcome {
+        while !is_done(self)
+            && let Some(ended) = self.running.join_next().await
+        {
+            self.versions -= ended.map_err(Failure::defect).flatten().map_err(Trouble::Fatal)?;
+        }
+        Ok(())
+    }
+}
+
+/// The listing of the bucket in the cluster.
+struct StoredKeys<'a> {
+    import: &'a Import,
+    /// The position of the next page; `None` after the last one.
+    next: Option<Option<String>>,
+    page: VecDeque<ListedVersion>,
+}
+
+impl StoredKeys<'_> {
+    /// Returns the next key with its versions from the oldest to the newest, unless it comes after `last`.
+    async fn next_until(&mut self, last: Option<&str>) -> Outcome<Option<(String, Vec<Metadata>)>> {
+        let Some(key) = self
+            .peek()
+            .await?
+            .filter(|key| last.is_none_or(|last| *key <= last))
+            .map(str::to_owned)
+        else {
+            return Ok(None);
+        };
+        let mut versions = Vec::new();
+        while self.peek().await? == Some(&key) {
+            versions.extend(self.page.pop_front().and_then(|listed| listed.metadata));
+        }
+        versions.reverse();
+        Ok(Some((key, versions)))
+    }
+
+    async fn peek(&mut self) -> Outcome<Option<&str>> {
+        while self.page.is_empty()
+            && let Some(after) = self.next.take()
+        {
+            let query = KeyQuery {
+                prefix: String::new(),
+                after,
+                is_recursive: true,
+                marker_attribute: Some(DIRECTORY_MARKER.to_owned()),
+                attributes: AttributeFilter::Named(STORED_ATTRIBUTES.map(str::to_owned).into()),
+                limit: LIST_PAGE_MAX as u32,
+            };
+            let page = listing::fetch(&self.import.bucket, query, self.import.bucket.is_versioned).await?;
+            (self.page, self.next) = (page.versions.into(), page.next.map(Some));
+        }
+        Ok(self.page.front().map(|listed| listed.key.as_str()))
+    }
+}

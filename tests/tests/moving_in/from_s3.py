@@ -1,0 +1,297 @@
+"""`gabion import` from real stores. Afterwards, boto3 must see the same on both sides."""
+
+import collections
+import datetime
+import http.client
+import http.server
+import json
+import os
+import random
+import subprocess
+import sys
+import threading
+import urllib.parse
+
+import stores
+from botocore.exceptions import ClientError
+from stores import HOST, KEY, PORT
+
+gateway = stores.client(os.environ["GATEWAY"], (os.environ["GATEWAY_ID"], os.environ["GATEWAY_SECRET"]))
+dice = random.Random(1)
+KEYS = ["plain", "dir/a", "dir-b", "dir.c/deep/er", "space and+plus", "percent%2F&=?", "ünï/cödé", "n" * 250]
+IN_A_DAY = datetime.datetime.now(datetime.UTC).replace(microsecond=0) + datetime.timedelta(days=1)
+LIFECYCLE = {"Rules": [{"ID": "logs", "Status": "Enabled", "Filter": {"Prefix": "logs/"}, "Expiration": {"Days": 30}}]}
+
+
+def start_import(bucket, *options, port=PORT):
+    words = [os.environ["GABION"], "import", f"s3://{bucket}", "--endpoint", f"http://{HOST}:{port}", "--json", *options]
+    return subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+
+
+def run(bucket, *options, code=0, port=PORT):
+    """Returns the totals of an import, and its findings by subject."""
+    process = start_import(bucket, *options, port=port)
+    output, errors = process.communicate()
+    assert process.returncode == code, (options, process.returncode, output, errors)
+    *findings, summary = map(json.loads, output.splitlines())
+    return summary["totals"], {line["subject"]: f"{line['finding']}: {line['text']}" for line in findings}
+
+
+def write_credentials(key):
+    os.makedirs(".aws", exist_ok=True)
+    with open(".aws/next", "w") as file:
+        file.write(f"[default]\naws_access_key_id = {key[0]}\naws_secret_access_key = {key[1]}\n")
+    os.rename(".aws/next", ".aws/credentials")
+
+
+def assert_alike(source, bucket):
+    there, here = stores.describe(source, bucket), stores.describe(gateway, bucket)
+    assert sorted(there) == sorted(here), (sorted(there), sorted(here))
+    for key in there:
+        assert there[key] == here[key], (bucket, key, there[key], here[key])
+
+
+def put_in_parts(source, bucket, key, sizes, **checksum):
+    name = {"Bucket": bucket, "Key": key}
+    name["UploadId"] = source.create_multipart_upload(**name, **checksum, ContentType="video/mp4")["UploadId"]
+    parts = []
+    for number, size in enumerate(sizes, 1):
+        part = source.upload_part(**name, PartNumber=number, Body=dice.randbytes(size), **checksum)
+        parts.append({field: part[field] for field in ["ETag", *["ChecksumSHA256"] * len(checksum)]} | {"PartNumber": number})
+    source.complete_multipart_upload(**name, MultipartUpload={"Parts": parts})
+
+
+def change(source, bucket, count, is_versioned=False, is_locked=False):
+    """Makes random changes, as applications would."""
+    for _ in range(count):
+        name, what = {"Bucket": bucket, "Key": dice.choice(KEYS)}, dice.random()
+        listed = source.list_object_versions(Bucket=bucket, Prefix=name["Key"]).get("Versions", [])
+        old = dice.choice(listed) if listed else None
+        version = name | {"VersionId": old["VersionId"]} if old and is_versioned else name
+        if what < 0.15 and old:
+            source.delete_object(**name)
+        elif what < 0.25 and old and not is_locked:
+            source.delete_object(**version)
+        elif what < 0.4 and old:
+            source.put_object_tagging(**version, Tagging={"TagSet": [{"Key": "later", "Value": str(dice.random())}]})
+        elif what < 0.5 and old and is_locked:
+            source.put_object_legal_hold(**version, LegalHold={"Status": dice.choice(["ON", "OFF"])})
+        else:
+            extras = {
+                "Metadata": {"colour": "blue", "n": str(dice.random())},
+                "Tagging": "a=1&b=two+words",
+                "CacheControl": "max-age=5",
+                "ContentDisposition": 'attachment; filename="a b.txt"',
+                "ContentLanguage": "de",
+                "ChecksumAlgorithm": dice.choice(["CRC32C", "SHA1", "SHA256"]),
+            }
+            extras = {field: value for field, value in extras.items() if dice.random() < 0.4}
+            if is_locked and dice.random() < 0.5:
+                extras |= {"ObjectLockMode": dice.choice(["COMPLIANCE", "GOVERNANCE"]), "ObjectLockRetainUntilDate": IN_A_DAY}
+            source.put_object(**name, Body=dice.randbytes(dice.choice([0, 5, 70_000])), ContentType="text/plain", **extras)
+
+
+def set_versioning(source, bucket, status):
+    source.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": status})
+
+
+def follow(source, bucket, **kind):
+    """Imports a bucket, and again after each of several changes."""
+    for options in [[], ["--final"]]:
+        change(source, bucket, 25, **kind)
+        planned = run(bucket, "--delete", *options)[0]
+        assert run(bucket, "--delete", "--apply", *options)[0] == planned
+        again = run(bucket, "--delete", "--apply", "--verify")[0]
+        assert [again[field] for field in ("copied", "markers", "bytes", "updated", "deleted")] == [0] * 5, again
+        assert_alike(source, bucket)
+
+
+def whole_store(source):
+    source.create_bucket(Bucket="plain")
+    source.put_bucket_tagging(Bucket="plain", Tagging={"TagSet": [{"Key": "team", "Value": "lab"}]})
+    source.put_object(Bucket="plain", Key="large", Body=dice.randbytes(9 << 20), ContentType="image/png")
+    put_in_parts(source, "plain", "parts", [6 << 20, 5 << 20, 7], ChecksumAlgorithm="SHA256")
+    follow(source, "plain")
+
+    source.create_bucket(Bucket="history")
+    change(source, "history", 6)
+    run("history", "--apply")
+    set_versioning(source, "history", "Enabled")
+    follow(source, "history", is_versioned=True)
+
+    source.create_bucket(Bucket="locked", ObjectLockEnabledForBucket=True)
+    change(source, "locked", 6, is_versioned=True, is_locked=True)
+    rule = {"ObjectLockEnabled": "Enabled", "Rule": {"DefaultRetention": {"Mode": "GOVERNANCE", "Days": 2}}}
+    source.put_object_lock_configuration(Bucket="locked", ObjectLockConfiguration=rule)
+    follow(source, "locked", is_versioned=True, is_locked=True)
+
+
+def refusal(call, **arguments):
+    try:
+        call(**arguments)
+    except ClientError as error:
+        return error.response["ResponseMetadata"]["HTTPStatusCode"]
+
+
+def minio():
+    source = stores.minio()
+    whole_store(source)
+    set_versioning(source, "history", "Suspended")
+    follow(source, "history", is_versioned=True)
+
+    # The ids that applications have stored work for every operation, and no copy takes one over.
+    source.create_bucket(Bucket="ids")
+    set_versioning(source, "ids", "Enabled")
+    name = {"Bucket": "ids", "Key": "k"}
+    ids = [source.put_object(**name, Body=body)["VersionId"] for body in (b"one", b"two")]
+    marker = source.delete_object(**name)["VersionId"]
+    run("ids", "--apply")
+    assert gateway.delete_object(**name, VersionId=marker)["VersionId"] == marker
+    assert gateway.put_object_tagging(**name, Tagging={"TagSet": []})["VersionId"] == ids[1]
+    copy = gateway.copy_object(**name, CopySource=name | {"VersionId": ids[0]})
+    assert copy["CopySourceVersionId"] == ids[0] != copy["VersionId"]
+    rest = gateway.list_object_versions(Bucket="ids", KeyMarker="k", VersionIdMarker=ids[1])["Versions"]
+    assert [version["VersionId"] for version in rest] == ids[:1]
+    for _ in range(2):
+        gateway.delete_objects(Bucket="ids", Delete={"Objects": [{"Key": "k", "VersionId": ids[0]}]})
+        assert refusal(gateway.get_object, **name, VersionId=ids[0]) == 404
+    assert gateway.get_object(**name, VersionId=ids[1])["Body"].read() == b"two"
+
+    part = gateway.get_object(Bucket="plain", Key="parts", PartNumber=2)
+    assert (part["ContentLength"], part["PartsCount"]) == (5 << 20, 3)
+
+
+def seaweedfs():
+    whole_store(stores.seaweedfs())
+
+
+def findings():
+    source = stores.minio()
+    source.create_bucket(Bucket="odd")
+    set_versioning(source, "odd", "Enabled")
+    for key in ["fine", "file", "file/below", ".snapshot/x", ".versions/x", "folder/", "mine", "leaves", "was/file"]:
+        source.put_object(Bucket="odd", Key=key, Body=b"" if key.endswith("/") else b"theirs")
+    source.delete_object(Bucket="odd", Key="was/file")
+    statement = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::odd/*"}
+    source.put_bucket_policy(Bucket="odd", Policy=json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
+    source.put_bucket_lifecycle_configuration(Bucket="odd", LifecycleConfiguration=LIFECYCLE)
+    policy, lifecycle = "the bucket's policy setting", "the bucket's lifecycle setting"
+
+    def anonymous():
+        connection = http.client.HTTPConnection(urllib.parse.urlsplit(os.environ["GATEWAY"]).netloc)
+        connection.request("GET", "/odd/fine")
+        return connection.getresponse().status
+
+    planned = run("odd", code=8)
+    assert gateway.list_buckets()["Buckets"] == []
+    assert run("odd", "--apply", code=8) == planned
+    omitted = {subject for subject, text in planned[1].items() if text.startswith("omitted")}
+    # MinIO itself hides a key below a file.
+    assert omitted - {"file/below"} == {".snapshot/x", ".versions/x", policy}, planned
+    assert "--allow-public" in planned[1][policy] and "--final" in planned[1][lifecycle]
+    assert anonymous() == 403 and refusal(gateway.get_bucket_lifecycle_configuration, Bucket="odd") == 404
+    assert gateway.head_object(Bucket="odd", Key="folder/")["ContentLength"] == 0
+
+    gateway.put_object(Bucket="odd", Key="mine", Body=b"ours")
+    gateway.put_object(Bucket="odd", Key="only here", Body=b"ours")
+    source.put_object(Bucket="odd", Key="mine", Body=b"newer")
+    leaving = source.head_object(Bucket="odd", Key="leaves")["VersionId"]
+    source.delete_object(Bucket="odd", Key="leaves", VersionId=leaving)
+    found = run("odd", "--apply", "--allow-public", "--final", code=8)[1]
+    assert found[policy].startswith("public") and found["leaves"].startswith("gone") and "written in Gabion" in found["mine"]
+    assert anonymous() == 200 and gateway.get_bucket_lifecycle_configuration(Bucket="odd")["Rules"] == LIFECYCLE["Rules"]
+    assert refusal(gateway.head_object, Bucket="odd", Key="leaves") is None
+    run("odd", "--apply", "--allow-public", "--delete", code=8)
+    assert refusal(gateway.head_object, Bucket="odd", Key="leaves") == 404
+    assert [gateway.get_object(Bucket="odd", Key=key)["Body"].read() for key in ("mine", "only here")] == [b"ours"] * 2
+
+
+class BadSource(http.server.BaseHTTPRequestHandler):
+    """Passes requests on to the store, and spoils some. `hook` sees each read of an object first."""
+
+    protocol_version = "HTTP/1.1"
+    counts = collections.Counter()
+    hook = staticmethod(lambda path: None)
+
+    def log_message(self, *_):
+        pass
+
+    def reply(self, status, body, headers=(), cut=0):
+        self.send_response_only(status)
+        for name, value in (dict(headers) or {"Content-Length": len(body)}).items():
+            self.send_header(name, value)
+        self.end_headers()
+        self.close_connection = cut > 0
+        self.wfile.write(body[: len(body) - cut] if self.command == "GET" else b"")
+
+    def is_first(self, fault):
+        self.counts[fault, self.command, self.path, self.headers["Range"]] += 1
+        return self.counts[fault, self.command, self.path, self.headers["Range"]] == 1
+
+    def do_GET(self):
+        query = dict(urllib.parse.parse_qsl(urllib.parse.urlsplit(self.path).query))
+        if "Credential=expired/" in self.headers["Authorization"]:
+            write_credentials(KEY)
+            return self.reply(400, b"<Error><Code>ExpiredToken</Code></Error>")
+        if self.is_first("throttle"):
+            return self.reply(503, b"<Error><Code>SlowDown</Code></Error>")
+        is_listing = query.get("list-type") and not query.get("prefix")
+        is_read = self.command == "GET" and not query and self.path.count("/") > 1 and "?" not in self.path
+        if is_read:
+            self.hook(self.path)
+        token, headers = query.pop("continuation-token", ""), dict(self.headers)
+        if is_listing and not token.startswith("after-empty:"):
+            page = f"<IsTruncated>true</IsTruncated><NextContinuationToken>after-empty:{token}</NextContinuationToken>"
+            return self.reply(200, f"<ListBucketResult>{page}</ListBucketResult>".encode())
+        path = self.path
+        if is_listing:
+            token = {"ContinuationToken": token.partition(":")[2]} if token != "after-empty:" else {}
+            parameters = {"Bucket": "flaky", "MaxKeys": 7, "EncodingType": "url"} | token
+            url = urllib.parse.urlsplit(self.signer.generate_presigned_url("list_objects_v2", parameters))
+            path, headers = f"{url.path}?{url.query}", {}
+        connection = http.client.HTTPConnection(HOST, int(PORT))
+        connection.request(self.command, path, headers=headers)
+        response = connection.getresponse()
+        body = response.read()
+        headers = {name: value for name, value in response.getheaders() if name.lower() != "transfer-encoding"}
+        headers |= {"Content-Length": len(body)} if self.command == "GET" else {}
+        cut = is_read and len(body) > 1 and self.is_first("cut")
+        if is_read and body and not cut and self.is_first("flip"):
+            body = bytes([body[0] ^ 1]) + body[1:]
+        self.reply(response.status, body, headers, cut=int(cut))
+
+    do_HEAD = do_GET
+
+
+def faults():
+    source = BadSource.signer = stores.minio()
+    source.create_bucket(Bucket="flaky")
+    for number in range(30):
+        source.put_object(Bucket="flaky", Key=f"k{number:02}", Body=dice.randbytes(1000), ContentType="a/b")
+    put_in_parts(source, "flaky", "parts", [5 << 20, 5 << 20, 1])
+    proxy = http.server.ThreadingHTTPServer((HOST, 0), BadSource)
+    proxy.handle_error = lambda *_: None
+    threading.Thread(target=proxy.serve_forever, daemon=True).start()
+    port = proxy.server_address[1]
+
+    reached = threading.Event()
+    BadSource.hook = staticmethod(lambda path: path.endswith("k20") and reached.set())
+    process = start_import("flaky", "--apply", "--jobs", "4", port=port)
+    reached.wait()
+    process.kill()
+    process.wait()
+    stored = gateway.list_objects_v2(Bucket="flaky")["KeyCount"]
+    assert 17 <= stored < 31
+
+    changes = {"/flaky/k28": lambda: source.put_object(Bucket="flaky", Key="k28", Body=b"changed", ContentType="a/b")}
+    changes["/flaky/k29"] = lambda: source.delete_object(Bucket="flaky", Key="k29")
+    changes["/flaky/parts"] = lambda: put_in_parts(source, "flaky", "parts", [5 << 20, 2])
+    BadSource.hook = staticmethod(lambda path: changes.pop(path, lambda: None)())
+    write_credentials(("expired", "expired"))
+    totals, found = run("flaky", "--apply", port=port)
+    assert not changes and found == {} and totals["unchanged"] >= stored and totals["unchanged"] + totals["copied"] == 30
+    assert_alike(source, "flaky")
+
+
+write_credentials(KEY)
+{"minio": minio, "seaweedfs": seaweedfs, "findings": findings, "faults": faults}[sys.argv[1]]()

@@ -1,0 +1,104 @@
+//! Moving in from another S3 store or from a file server loses nothing, and says what it cannot keep.
+
+#![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
+
+use std::path::{Path, PathBuf};
+
+use gabion_tests::binaries::binary;
+use gabion_tests::command::Tool;
+use gabion_tests::s3::Gateway;
+use gabion_tests::skip::{missing, skip};
+use gabion_tests::{Cluster, seconds};
+
+/// Returns one `scenario` of a script beside this file. It gets none of the tester's environment, so it knows no other store.
+fn script(cluster: &Cluster, python: &Path, (name, scenario): (&str, &str), variables: &[String]) -> Tool {
+    let (home, access) = (cluster.scratch("home"), cluster.access());
+    std::fs::create_dir(&home).unwrap();
+    let tool = Tool::new(Path::new("/usr/bin/env")).args([
+        "-i",
+        &format!("PATH={}", std::env::var("PATH").unwrap()),
+        &format!("HOME={}", home.display()),
+        &format!("GABION={}", binary("gabion").display()),
+        &format!("GABION_MASTERS={}", access.masters.join(",")),
+        &format!("GABION_KEY_FILE={}", access.key_file.display()),
+        &format!("GABION_STALL_TIMEOUT={}", access.stall_timeout_text()),
+        "AWS_EC2_METADATA_DISABLED=true",
+        "LC_ALL=C.UTF-8",
+    ]);
+    let script = Path::new("tests/moving_in").join(name).canonicalize().unwrap();
+    tool.args(variables)
+        .arg(python)
+        .arg("-B")
+        .arg(script)
+        .arg(scenario)
+        .directory(&home)
+        .deadline(seconds(600))
+}
+
+fn from_store(scenario: &str) {
+    let stores = std::env::var_os("GABION_TEST_S3_STORES").map(PathBuf::from);
+    let Some(stores) = stores.filter(|stores| stores.join("conda").exists() && stores.join("python").exists()) else {
+        return skip(
+            &format!("moving_in, {scenario}"),
+            "needs MinIO, SeaweedFS and boto3, which ops/test installs",
+        );
+    };
+    let cluster = Cluster::plan().masters(1).start();
+    let gateway = Gateway::start(&cluster, &["--allow-anonymous"]);
+    let variables = [
+        format!("STORES={}", stores.join("conda/bin").display()),
+        format!("SPARE_ADDRESS={}", cluster.spare_address(90)),
+        format!("GATEWAY={}", gateway.endpoint()),
+        format!("GATEWAY_ID={}", gateway.key.id),
+        format!("GATEWAY_SECRET={}", gateway.key.secret),
+    ];
+    script(
+        &cluster,
+        &stores.join("python/bin/python"),
+        ("from_s3.py", scenario),
+        &variables,
+    )
+    .run()
+    .ok();
+    cluster.assert_masters_agree();
+}
+
+#[test]
+fn everything_in_minio_arrives_and_later_changes_follow() {
+    from_store("minio");
+}
+
+#[test]
+fn everything_in_seaweedfs_arrives_and_later_changes_follow() {
+    from_store("seaweedfs");
+}
+
+#[test]
+fn what_is_left_out_or_public_is_named() {
+    from_store("findings");
+}
+
+#[test]
+fn an_import_survives_a_bad_source_and_being_killed() {
+    from_store("faults");
+}
+
+fn from_files(scenario: &str) {
+    if let Some(why) = missing(&["python3", "rsync", "setfacl"]) {
+        return skip(&format!("moving_in, {scenario}"), &why);
+    }
+    let cluster = Cluster::borrowed();
+    script(&cluster, Path::new("python3"), ("from_files.py", scenario), &[])
+        .run()
+        .ok();
+}
+
+#[test]
+fn rsync_finds_no_difference_after_each_round_trip() {
+    from_files("round_trips");
+}
+
+#[test]
+fn an_ordinary_sync_says_what_it_has_not_kept() {
+    from_files("losses");
+}
