@@ -13,6 +13,7 @@ mod faults;
 mod files;
 mod mirrors;
 mod mount;
+mod moving_in;
 mod namespace;
 mod network;
 mod object_store;
@@ -24,6 +25,7 @@ mod s3;
 mod s3_clients;
 mod security;
 mod transfers;
+mod web;
 
 use std::path::PathBuf;
 

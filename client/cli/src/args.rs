@@ -229,7 +229,10 @@ pub(crate) enum Verb {
     /// Unmount a Gabion file system
     #[command(visible_alias = "unmount")]
     Umount(Umount),
-    /// Run a gateway for another protocol, such as S3
+    /// Copy a bucket from another S3 store, with all its versions and settings
+    #[command(override_usage = "gabion import [OPTIONS] <s3://BUCKET> [NAME]")]
+    Import(Passed),
+    /// Serve the files through S3, or to web browsers
     #[command(subcommand)]
     Serve(Serve),
     /// Show the name of your key and the directories that it may use

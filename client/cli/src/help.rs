@@ -8,7 +8,10 @@ use crate::args::Arguments;
 
 /// The headings, each with its commands.
 const GROUPS: &[(&str, &[&str])] = &[
-    ("Transfer files", &["upload", "download", "sync", "append", "cache"]),
+    (
+        "Transfer files",
+        &["upload", "download", "sync", "import", "append", "cache"],
+    ),
     ("Mount and serve", &["mount", "umount", "serve"]),
     (
         "Browse and read",

@@ -179,7 +179,9 @@ async fn run(arguments: Arguments, stop: Control) -> Result<(), Failure> {
         Verb::Cache(command) => Box::pin(cache::run(&context, command)),
         Verb::Top(top) => Box::pin(top::cluster::run(&context, top)),
         Verb::Whoami(whoami) => Box::pin(whoami::run(&context, whoami)),
-        Verb::Mount(_) | Verb::Umount(_) | Verb::Serve(_) => unreachable!("another program has taken over"),
+        Verb::Mount(_) | Verb::Umount(_) | Verb::Import(_) | Verb::Serve(_) => {
+            unreachable!("another program has taken over")
+        }
         Verb::Admin(admin) => admin::run(&context, admin),
         Verb::Completions { .. } => unreachable!("it needs no cluster"),
     };

@@ -22,9 +22,17 @@ pub(crate) fn hand_over(arguments: &Arguments) -> Result<(), Failure> {
             ("gabion-mount", words)
         }
         Verb::Serve(Serve::S3(passed)) => ("gabion-s3", passed.arguments.clone()),
+        Verb::Serve(Serve::Web(passed)) => ("gabion-web", passed.arguments.clone()),
+        Verb::Import(passed) => ("gabion-s3", passed.arguments.clone()),
         _ => return Ok(()),
     };
-    let error = command(program, &arguments.connection).args(words).exec();
+    let verb = matches!(arguments.verb, Verb::Import(_)).then_some("import");
+    let quiet = arguments.connection.quiet.then_some("--quiet");
+    let error = command(program, &arguments.connection)
+        .args(verb)
+        .args(quiet)
+        .args(words)
+        .exec();
     Err(match error.kind() {
         ErrorKind::NotFound => Failure::code(
             ErrorCode::NotFound,
@@ -57,6 +65,5 @@ fn command(program: &str, connection: &Connection) -> Command {
     if let Some(tls) = connection.tls {
         command.env("GABION_TLS", tls.to_string());
     }
-    command.args(connection.quiet.then_some("--quiet"));
     command
 }

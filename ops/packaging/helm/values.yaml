@@ -54,6 +54,23 @@ gateway:
   nodeSelector: {}
   tolerations: []
 
+# The web console.
+web:
+  enabled: false
+  replicas: 2
+  # The address at which browsers reach it, and that of the OpenID Connect provider.
+  url: ""
+  issuer: ""
+  # A Secret with the console's client key under `key`, and one with the secret of its registration under `secret`.
+  keySecret: ""
+  clientSecret: ""
+  # Further options of `gabion serve web`.
+  options: []
+  resources: {requests: {cpu: 100m, memory: 256Mi}}
+  priorityClassName: ""
+  nodeSelector: {}
+  tolerations: []
+
 # Backups of the metadata.
 backup:
   enabled: true

@@ -22,6 +22,8 @@ fn main() -> io::Result<()> {
         // Its page replaces the short one of `gabion mount`, which has the same name.
         gabion_mount::command(),
         gabion_s3::command(),
+        gabion_s3::import_command(),
+        gabion_web::command(),
         gabion_csi::command(),
         gabion_master::program::command(),
         gabion_chunkserver::program::command(),

@@ -56,6 +56,8 @@ fn other_program(name: &str) -> Option<Command> {
     match name {
         "gabion mount" => Some(gabion_mount::command()),
         "gabion serve s3" => Some(gabion_s3::command()),
+        "gabion serve web" => Some(gabion_web::command()),
+        "gabion import" => Some(gabion_s3::import_command()),
         _ => None,
     }
 }
@@ -176,7 +178,7 @@ fn page() -> String {
         .into_iter()
         .find(|paragraph| paragraph.starts_with(COMMON_OPTIONS))
         .expect("the first command has the common options");
-    page += "\nThe following options apply to all commands except `gabion mount` and `gabion serve s3`,\n\
+    page += "\nThe following options apply to all commands except `gabion import`, `gabion mount` and `gabion serve`,\n\
              whose sections list all of their own options.\n";
     page += &format!("\n```text\n{common}\n```\n");
 

@@ -6,7 +6,7 @@ use clap::{ArgGroup, Args, Subcommand, ValueEnum, value_parser};
 use gabion_protocol::FsPath;
 use gabion_protocol::access::Right;
 use gabion_protocol::config::Span;
-use gabion_protocol::keys::{Role, is_key_name, split_guest};
+use gabion_protocol::keys::{Role, is_key_name, split_delegate, split_guest};
 use gabion_protocol::limits::KEY_NAME_BYTES_MAX;
 use gabion_protocol::messages::master::DefaultAccess;
 
@@ -285,7 +285,12 @@ pub(crate) struct Whoami {
 
 fn key_name(text: &str) -> Result<String, String> {
     match text.trim() {
-        name if is_key_name(name) || split_guest(name).is_some() => Ok(name.to_owned()),
+        name if is_key_name(name) || split_guest(name).is_some() || split_delegate(name).is_some() => {
+            Ok(name.to_owned())
+        }
+        name if name.contains('/') => Err(format!(
+            "a person is written KEY/USER, and a group KEY/group:NAME, with at most {KEY_NAME_BYTES_MAX} bytes in all"
+        )),
         name if name.contains('@') => {
             Err("omit `@` and the number of the root key, because a name covers the keys from every root".to_owned())
         }

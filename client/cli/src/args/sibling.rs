@@ -32,4 +32,6 @@ pub(crate) struct Umount {
 pub(crate) enum Serve {
     /// Serve a directory of the cluster as an S3 endpoint
     S3(Passed),
+    /// Serve the files to web browsers
+    Web(Passed),
 }

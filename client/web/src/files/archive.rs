@@ -1,0 +1,245 @@
+//! Sends a folder as a ZIP archive, while it is being read. A text file in it names what had to be left out.
+
+use std::io::{self, Write};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::{StreamExt as _, stream};
+use gabion_client::{FileReader, FsPath, Ino, Metadata};
+use gabion_protocol::limits::LIST_PAGE_MAX;
+use gabion_protocol::permissions::{READ, SEARCH};
+use parking_lot::Mutex;
+use tokio::sync::mpsc;
+use tokio_util::task::AbortOnDropHandle;
+use zip::write::{SimpleFileOptions, StreamWriter};
+use zip::{CompressionMethod, DateTime, ZipWriter};
+
+use super::{Files, Found, filter, is_regular};
+use crate::http::response::{self, Response};
+use crate::problem::{Problem, Result, if_present};
+
+/// The most entries of an archive. Its index is held in memory until the end.
+const ENTRIES_MAX: u64 = 100_000;
+/// Files up to this length are read ahead whole, this many at a time.
+const SMALL_BYTES: u64 = 256 << 10;
+const AT_ONCE: usize = 16;
+const OMISSIONS_NAME: &str = "Not included.txt";
+
+/// Collects what the writer of the archive produces, until it is sent.
+#[derive(Clone, Default)]
+struct Pending(Arc<Mutex<Vec<u8>>>);
+
+impl Write for Pending {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.lock().write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+struct Archive {
+    zip: ZipWriter<StreamWriter<Pending>>,
+    pending: Pending,
+    sender: mpsc::Sender<io::Result<Bytes>>,
+    omissions: String,
+}
+
+/// A directory that is still to be added.
+struct Directory {
+    /// An inode and the path from there, as [`Found::handle`] returns them.
+    handle: (Ino, FsPath),
+    /// Its name in the archive.
+    name: String,
+    after: Option<String>,
+}
+
+fn options(found: &Metadata) -> SimpleFileOptions {
+    let time = jiff::Timestamp::from_millisecond(found.entry.modified_ms)
+        .unwrap_or_default()
+        .to_zoned(jiff::tz::TimeZone::UTC);
+    let [month, day, hour, minute, second] =
+        [time.month(), time.day(), time.hour(), time.minute(), time.second()].map(i8::unsigned_abs);
+    let time =
+        DateTime::from_date_and_time(time.year().unsigned_abs(), month, day, hour, minute, second).unwrap_or_default();
+    let options = SimpleFileOptions::default()
+        .compression_method(CompressionMethod::Stored)
+        .last_modified_time(time);
+    options
+        .unix_permissions(found.entry.mode)
+        .large_file(found.entry.is_file() && found.entry.length >= u32::MAX.into())
+}
+
+/// Returns `name` without the characters by which it could leave its folder when it is unpacked on Windows.
+fn harmless(name: &str) -> String {
+    name.replace('\\', "_")
+}
+
+impl Archive {
+    async fn send(&mut self) -> io::Result<()> {
+        let bytes = std::mem::take(&mut *self.pending.0.lock());
+        self.sender
+            .send(Ok(bytes.into()))
+            .await
+            .map_err(|_| io::ErrorKind::BrokenPipe.into())
+    }
+
+    fn omit(&mut self, name: &str, why: &str) {
+        self.omissions += &format!("{}: {why}\r\n", gabion_protocol::text::printable(name));
+    }
+
+    async fn add_file(
+        &mut self,
+        name: &str,
+        (reader, found, small): (FileReader, Metadata, Option<Bytes>),
+    ) -> io::Result<()> {
+        if self.zip.start_file(name, options(&found)).is_err() {
+            self.omit(name, "another entry has the same name in the archive");
+            return Ok(());
+        }
+        let mut pieces = match small {
+            Some(bytes) => stream::iter([Ok(bytes)]).boxed(),
+            None => reader.stream().into_bytes_stream().boxed(),
+        };
+        while let Some(bytes) = pieces.next().await {
+            self.zip.write_all(&bytes?)?;
+            self.send().await?;
+        }
+        Ok(())
+    }
+}
+
+impl Files {
+    pub(crate) fn download_folder(&self, found: &Found) -> Result<Response> {
+        let entry = found.entry()?;
+        self.require((&found.path, entry), READ | SEARCH, "list it")?;
+        if entry.entry.children > ENTRIES_MAX {
+            return Err(Problem::invalid(format!(
+                "{} has more than {ENTRIES_MAX} entries. Download its subfolders one by one.",
+                found.path
+            )));
+        }
+        let name = harmless(super::present_path(&found.path).0.name().unwrap_or("Files"));
+        let top = Directory {
+            handle: found.handle()?,
+            name: name.clone(),
+            after: None,
+        };
+        let ((sender, mut receiver), files, top_options) = (mpsc::channel(2), self.clone(), options(entry));
+        let writer = AbortOnDropHandle::new(tokio::spawn(async move {
+            let _turn = files.transfers.begin(u64::MAX).await;
+            if let Err(error) = Box::pin(files.write_archive(top, top_options, sender.clone())).await {
+                let _ = sender.send(Err(error)).await;
+            }
+        }));
+        let body = stream::poll_fn(move |context| {
+            let _writer = &writer;
+            receiver.poll_recv(context)
+        });
+        Ok(response::attachment(&format!("{name}.zip"), "application/zip", body))
+    }
+
+    async fn write_archive(
+        &self,
+        top: Directory,
+        top_options: SimpleFileOptions,
+        sender: mpsc::Sender<io::Result<Bytes>>,
+    ) -> io::Result<()> {
+        let (pending, failure) = (Pending::default(), |problem: Problem| io::Error::other(problem.message));
+        let mut archive = Archive {
+            zip: ZipWriter::new_stream(pending.clone()),
+            pending,
+            sender,
+            omissions: String::new(),
+        };
+        archive.zip.add_directory(&top.name, top_options)?;
+        let (mut waiting, mut entries) = (vec![top], 0);
+        while let Some(Directory {
+            handle: (base, path),
+            name,
+            after,
+        }) = waiting.pop()
+        {
+            let page = self
+                .at(base)
+                .list(&path, after.as_deref(), LIST_PAGE_MAX as u32, filter())
+                .await;
+            let Some(page) = if_present(page).map_err(failure)? else {
+                archive.omit(&name, "it was removed meanwhile");
+                continue;
+            };
+            entries += page.entries.len() as u64;
+            if entries > ENTRIES_MAX {
+                return Err(io::Error::other("the folder has too many entries"));
+            }
+            if let Some(last) = page.entries.last().filter(|_| page.more) {
+                waiting.push(Directory {
+                    handle: (base, path.clone()),
+                    name: name.clone(),
+                    after: Some(last.entry.name.clone()),
+                });
+            }
+            let mut files = Vec::new();
+            for found in page.entries {
+                let name = format!("{name}/{}", harmless(&found.entry.name));
+                let handle = match path.is_in_snapshot() {
+                    true => (base, path.join(&found.entry.name).map_err(io::Error::other)?),
+                    false => (found.entry.ino, FsPath::root()),
+                };
+                if is_regular(&found) {
+                    files.push(async move { (name, self.read_ahead(handle).await) });
+                } else if !found.entry.is_directory() {
+                    archive.omit(&name, "it is a symlink or a special file");
+                } else if !self.may(&found, READ | SEARCH) {
+                    archive.omit(&name, "you may not open it");
+                } else if archive.zip.add_directory(&name, options(&found)).is_ok() {
+                    waiting.push(Directory {
+                        handle,
+                        name,
+                        after: None,
+                    });
+                } else {
+                    archive.omit(&name, "another entry has the same name in the archive");
+                }
+            }
+            let mut opened = stream::iter(files).buffered(AT_ONCE);
+            while let Some((name, file)) = opened.next().await {
+                match if_present(file).map_err(failure)? {
+                    Some(file) => archive.add_file(&name, file).await?,
+                    None => archive.omit(&name, "you may not read it, or it was removed meanwhile"),
+                }
+            }
+        }
+        let Archive {
+            mut zip,
+            pending,
+            sender,
+            omissions,
+        } = archive;
+        if !omissions.is_empty() {
+            zip.start_file(
+                OMISSIONS_NAME,
+                SimpleFileOptions::default().compression_method(CompressionMethod::Stored),
+            )?;
+            zip.write_all(omissions.as_bytes())?;
+        }
+        zip.finish()?;
+        let rest = std::mem::take(&mut *pending.0.lock());
+        sender
+            .send(Ok(rest.into()))
+            .await
+            .map_err(|_| io::ErrorKind::BrokenPipe.into())
+    }
+
+    /// Opens a file, and reads it if it is small.
+    async fn read_ahead(&self, (base, path): (Ino, FsPath)) -> Result<(FileReader, Metadata, Option<Bytes>)> {
+        let (reader, found) = Box::pin(self.at(base).open(&path, filter())).await?;
+        self.require((&path, &found), READ, "read it")?;
+        let small = match found.entry.length <= SMALL_BYTES {
+            true => Some(Box::pin(reader.read_at(0, SMALL_BYTES)).await?),
+            false => None,
+        };
+        Ok((reader, found, small))
+    }
+}

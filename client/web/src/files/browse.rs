@@ -1,0 +1,178 @@
+//! Reads one page of a folder, and the beginning of a text.
+
+use futures_util::{StreamExt as _, stream};
+use gabion_client::{AttributeFilter, FsPath, Ino, Metadata, QuotaUse, Right};
+use gabion_protocol::messages::master::Computed;
+use gabion_protocol::permissions::{READ, SEARCH, WRITE};
+
+use super::{Files, Found, Source, filter, is_regular};
+use crate::problem::{Problem, Result, if_present};
+
+const PAGE_LENGTH: u32 = 100;
+const QUOTAS_AT_ONCE: usize = 32;
+/// The longest preview of a text.
+pub(crate) const TEXT_BYTES_MAX: u64 = 128 << 10;
+
+pub(crate) struct Row {
+    pub(crate) found: Metadata,
+    pub(crate) path: FsPath,
+    pub(crate) is_readable: bool,
+    /// The limit on the bytes in a directory.
+    pub(crate) limit: Option<u64>,
+}
+
+pub(crate) struct Folder {
+    pub(crate) rows: Vec<Row>,
+    /// The name after which the next page begins.
+    pub(crate) next: Option<String>,
+    /// The quota with the least room among those that apply.
+    pub(crate) quota: Option<QuotaUse>,
+}
+
+/// What a person can do with an entry. The pages offer only this.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Abilities {
+    pub(crate) read: bool,
+    /// Add to a folder, or replace a file.
+    pub(crate) write: bool,
+    /// Rename or delete it.
+    pub(crate) remove: bool,
+    pub(crate) share: bool,
+}
+
+impl Files {
+    /// Returns the page of the directory `found` that follows the name `after`.
+    pub(crate) async fn folder(&self, found: &Found, after: Option<&str>) -> Result<Folder> {
+        self.require((&found.path, found.entry()?), READ | SEARCH, "list it")?;
+        let (base, rest) = found.handle()?;
+        let page = self.at(base).list(&rest, after, PAGE_LENGTH, filter()).await?;
+        let next = page
+            .entries
+            .last()
+            .filter(|_| page.more)
+            .map(|last| last.entry.name.clone());
+        let is_live = !found.path.is_in_snapshot();
+        let rows = page
+            .entries
+            .into_iter()
+            .filter_map(|entry| Some((found.path.join(&entry.entry.name).ok()?, entry)));
+        let rows = stream::iter(Vec::from_iter(rows)).map(|(path, found)| async move {
+            let is_readable = self.may(
+                &found,
+                if found.entry.is_directory() {
+                    READ | SEARCH
+                } else {
+                    READ
+                },
+            );
+            let mut limit = None;
+            if found.entry.is_directory() && is_readable && is_live {
+                limit = self
+                    .at(found.entry.ino)
+                    .quota(&FsPath::root())
+                    .await
+                    .ok()
+                    .and_then(|report| report.own.limits.bytes);
+            }
+            Row {
+                found,
+                path,
+                is_readable,
+                limit,
+            }
+        });
+        let mut rows: Vec<Row> = rows.buffered(QUOTAS_AT_ONCE).collect().await;
+        // Several pages can only be in the order of the masters.
+        if after.is_none() && next.is_none() {
+            rows.sort_by_cached_key(|row| (!row.found.entry.is_directory(), row.found.entry.name.to_lowercase()));
+        }
+        let report = if is_live {
+            if_present(self.at(base).quota(&rest).await)?
+        } else {
+            None
+        };
+        let quotas = report
+            .into_iter()
+            .flat_map(|report| report.above.into_iter().chain([report.own]));
+        let quota = quotas
+            .filter(|quota| quota.limits.bytes.is_some())
+            .min_by_key(QuotaUse::bytes_left);
+        Ok(Folder { rows, next, quota })
+    }
+
+    pub(crate) async fn abilities(&self, found: &Found) -> Result<Abilities> {
+        let (entry, path, rights) = (found.entry()?, &found.path, self.client.rights().await?.rights);
+        let (search, is_live) = (
+            if entry.entry.is_directory() { SEARCH } else { 0 },
+            !path.is_in_snapshot(),
+        );
+        let is_writable = is_live && rights.allows(Right::Write, path);
+        let read = self.may(entry, READ | search) && (!is_live || rights.allows(Right::Read, path));
+        Ok(Abilities {
+            read,
+            write: is_writable && self.may(entry, WRITE | search),
+            remove: is_live && rights.allows_name(path) && self.require_removable(found).is_ok(),
+            share: is_writable && read && is_regular(entry),
+        })
+    }
+
+    /// Fails unless the person may share the file `found` with outsiders. Returns the revision since which it has had its name.
+    pub(crate) async fn require_shareable(&self, found: &Found) -> Result<(Ino, u64)> {
+        let (entry, path) = (found.entry()?, &found.path);
+        if !self.abilities(found).await?.share {
+            return Err(Problem::denied("share it", path));
+        }
+        let revisions = AttributeFilter::computed::<&str>(&[Computed::PathRevisions], []);
+        let named = self.at(Ino::ROOT).stat(path, revisions).await?;
+        match named
+            .path_revisions()
+            .into_iter()
+            .max()
+            .filter(|_| named.entry.ino == entry.entry.ino)
+        {
+            Some(arrival) => Ok((entry.entry.ino, arrival)),
+            None => Err(Problem::changed(path)),
+        }
+    }
+
+    /// Returns the beginning of the file `found`, or `None` if that is not text.
+    pub(crate) async fn text(&self, found: &Found) -> Result<Option<String>> {
+        let (reader, _) = self.open(found, Source::Present).await?;
+        Ok(decode(&reader.read_at(0, TEXT_BYTES_MAX).await?))
+    }
+}
+
+/// Reads UTF-8, UTF-16 with a byte order mark, or else Latin-1. The bytes may end in the middle of a character.
+fn decode(bytes: &[u8]) -> Option<String> {
+    let units = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
+        String::from_utf16_lossy(&Vec::from_iter(rest.as_chunks().0.iter().copied().map(unit)))
+    };
+    let text = match (bytes, str::from_utf8(bytes)) {
+        ([0xff, 0xfe, rest @ ..], _) => units(rest, u16::from_le_bytes),
+        ([0xfe, 0xff, rest @ ..], _) => units(rest, u16::from_be_bytes),
+        (_, Err(error)) if error.error_len().is_some() => bytes.iter().copied().map(char::from).collect(),
+        _ => String::from_utf8_lossy(bytes).into_owned(),
+    };
+    let is_binary =
+        text.starts_with("%PDF-") || text.contains(|character| matches!(character, '\0'..='\x06' | '\x0e'..='\x19'));
+    (!is_binary).then_some(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn texts_are_read_in_common_encodings() {
+        for bytes in [
+            &b"caf\xc3\xa9!"[..],
+            b"caf\xe9!",
+            b"\xff\xfec\0a\0f\0\xe9\0!\0",
+            b"\xfe\xff\0c\0a\0f\0\xe9\0!",
+        ] {
+            assert_eq!(decode(bytes).unwrap(), "café!");
+        }
+        assert_eq!(decode(b"\xc3\xa9\xc3").unwrap(), "é\u{fffd}");
+        assert_eq!(decode(b"\x7fELF\x02\x01\0"), None);
+    }
+}

@@ -1,0 +1,160 @@
+//! Creates folders, and moves and deletes entries.
+
+use gabion_client::objects::edit_together;
+use gabion_client::{AttributeChange, ChangeOptions, DirOptions, FsPath, Metadata, Precondition};
+use gabion_protocol::limits::LIST_PAGE_MAX;
+use gabion_protocol::messages::master::EditAction;
+use gabion_protocol::permissions::{Permissions, READ, SEARCH, WRITE};
+use hyper::StatusCode;
+
+use super::{Files, Found, beginning, filter};
+use crate::problem::{Problem, Result};
+use crate::records::random_token;
+
+/// The most entries of a folder that one request deletes. The permissions of each are checked first.
+const TREE_ENTRIES_MAX: u64 = 200_000;
+
+impl Files {
+    /// Fails unless the person may add a name at `found`. Returns the directory, and the name as a path from there.
+    pub(super) fn require_creatable<'a>(&self, found: &'a Found) -> Result<(&'a Metadata, FsPath)> {
+        let (parent, name) = found.parent()?;
+        self.require(
+            (&beginning(&found.path, found.path.names().count() - 1), parent),
+            WRITE | SEARCH,
+            "add anything to it",
+        )?;
+        match found.path.is_in_snapshot() {
+            true => Err(Problem::new(StatusCode::FORBIDDEN, "A snapshot cannot be changed.")),
+            false => Ok((parent, name)),
+        }
+    }
+
+    pub(super) fn require_removable<'a>(&self, found: &'a Found) -> Result<(&'a Metadata, FsPath)> {
+        let (parent, name) = found.parent()?;
+        match self.may_remove(parent, found.entry()?) && !found.path.is_in_snapshot() {
+            true => Ok((parent, name)),
+            false => Err(Problem::denied("move or delete it", &found.path)),
+        }
+    }
+
+    fn may_remove(&self, parent: &Metadata, entry: &Metadata) -> bool {
+        self.user
+            .as_ref()
+            .is_none_or(|user| Permissions::of(parent).allows_removing(&user.account, &Permissions::of(entry)))
+    }
+
+    /// Creates the folder `path`. If it `may_exist`, an existing one is no error.
+    pub(crate) async fn create_folder(&self, path: &FsPath, may_exist: bool) -> Result<()> {
+        let found = self.find(path).await?;
+        match found.entry() {
+            Ok(entry) if may_exist && entry.entry.is_directory() => return Ok(()),
+            Ok(_) => return Err(taken(path)),
+            Err(_) => {}
+        }
+        let (parent, name) = self.require_creatable(&found)?;
+        self.at(parent.entry.ino)
+            .create_dir(&name, DirOptions::default(), self.as_owner(ChangeOptions::default()))
+            .await?;
+        Ok(())
+    }
+
+    /// Gives the entry at `from` the free path `to`.
+    pub(crate) async fn rename(&self, from: &FsPath, to: &FsPath) -> Result<()> {
+        let (source, target) = (self.find(from).await?, self.find(to).await?);
+        let ((old_parent, old_name), (new_parent, new_name)) =
+            (self.require_removable(&source)?, self.require_creatable(&target)?);
+        let entry = source.entry()?;
+        if target.entry().is_ok() {
+            return if from == to { Ok(()) } else { Err(taken(to)) };
+        }
+        if entry.entry.is_directory() && old_parent.entry.ino != new_parent.entry.ino {
+            self.require((from, entry), WRITE, "move it")?;
+        }
+        let mut same = ChangeOptions::default();
+        same.attributes
+            .changes
+            .push(AttributeChange::RequireInode(entry.entry.ino));
+        self.at(old_parent.entry.ino)
+            .move_to(&old_name, new_parent.entry.ino, &new_name, same)
+            .await?;
+        Ok(())
+    }
+
+    /// Moves the entry at `path` to the trash, if `rm -r` could remove all of it.
+    pub(crate) async fn remove(&self, path: &FsPath) -> Result<()> {
+        let found = self.find(path).await?;
+        let ((parent, name), entry) = (self.require_removable(&found)?, found.entry()?);
+        if entry.entry.is_directory() {
+            self.require_all_removable(path, entry).await?;
+            self.client.move_all_to_trash(path).await?;
+        } else {
+            self.at(parent.entry.ino)
+                .move_to_trash(&name, Precondition::Inode(entry.entry.ino).into())
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn require_all_removable(&self, path: &FsPath, top: &Metadata) -> Result<()> {
+        if self.user.is_none() {
+            return Ok(());
+        }
+        if top.entry.children > TREE_ENTRIES_MAX {
+            return Err(Problem::invalid(format!(
+                "{path} has more than {TREE_ENTRIES_MAX} entries. Delete it in parts, or in a mount."
+            )));
+        }
+        let mut waiting = vec![(path.clone(), top.clone(), None::<String>)];
+        while let Some((path, directory, after)) = waiting.pop() {
+            let page = self
+                .at(directory.entry.ino)
+                .list(&FsPath::root(), after.as_deref(), LIST_PAGE_MAX as u32, filter())
+                .await?;
+            if !page
+                .entries
+                .iter()
+                .all(|entry| self.may(&directory, READ) && self.may_remove(&directory, entry))
+            {
+                return Err(Problem::denied("delete what is in it", &path));
+            }
+            if let Some(last) = page.entries.last().filter(|_| page.more) {
+                waiting.push((path.clone(), directory, Some(last.entry.name.clone())));
+            }
+            for below in page
+                .entries
+                .into_iter()
+                .filter(|below| below.entry.is_directory() && below.entry.children > 0)
+            {
+                waiting.push((path.join(&below.entry.name)?, below, None));
+            }
+        }
+        Ok(())
+    }
+
+    /// Puts a copy of the file `found` into the trash before it is replaced, unless it will become an old version.
+    ///
+    /// The trash takes a copy when one of several names is removed. All three steps are one command, so the file never disappears.
+    pub(super) async fn keep_in_trash(&self, found: &Found) -> Result<()> {
+        let (Ok(entry), Some((directory, _)), false) =
+            (found.entry(), found.path.parent_and_name(), found.is_versioned())
+        else {
+            return Ok(());
+        };
+        let (file, aside) = (entry.entry.ino, directory.join(&random_token())?);
+        let back = EditAction::Rename {
+            from_base: gabion_client::Ino::ROOT,
+            from: aside.clone(),
+            replace: false,
+        };
+        let edits = [
+            (&aside, EditAction::HardLink { file }, ChangeOptions::default()),
+            (&found.path, EditAction::MoveToTrash, Precondition::Inode(file).into()),
+            (&found.path, back, ChangeOptions::default()),
+        ];
+        Ok(edit_together(&self.client, edits).await?)
+    }
+}
+
+pub(super) fn taken(path: &FsPath) -> Problem {
+    Problem::new(StatusCode::CONFLICT, format!("{path} already exists."))
+}

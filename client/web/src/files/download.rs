@@ -1,0 +1,114 @@
+//! Sends a file, or a range of it.
+
+use std::io;
+use std::ops::Range;
+
+use futures_util::{StreamExt as _, stream};
+use hyper::StatusCode;
+
+use super::{Files, Found, Source};
+use crate::http::request::Request;
+use crate::http::response::{self, Response};
+use crate::problem::Result;
+
+/// Returns the type of a file that a page can show. None of these can contain a script, which is why SVG is missing.
+pub(crate) fn media_type(name: &str) -> Option<&'static str> {
+    Some(match name.rsplit_once('.')?.1.to_ascii_lowercase().as_str() {
+        "avif" => "image/avif",
+        "bmp" => "image/bmp",
+        "gif" => "image/gif",
+        "jpeg" | "jpg" => "image/jpeg",
+        "png" => "image/png",
+        "webp" => "image/webp",
+        "m4v" | "mov" | "mp4" => "video/mp4",
+        "mkv" | "webm" => "video/webm",
+        "ogv" => "video/ogg",
+        "flac" => "audio/flac",
+        "m4a" => "audio/mp4",
+        "mp3" => "audio/mpeg",
+        "oga" | "ogg" | "opus" => "audio/ogg",
+        "wav" => "audio/wav",
+        _ => return None,
+    })
+}
+
+/// Returns the bytes of a file of `length` that a `Range` header selects. `None` means all, as for several ranges.
+fn range(header: &str, length: u64) -> Option<Range<u64>> {
+    let (first, last) = header.trim().strip_prefix("bytes=")?.split_once('-')?;
+    Some(match (first.parse::<u64>(), last.parse::<u64>()) {
+        (Ok(first), Ok(last)) if first <= last => first..length.min(last.saturating_add(1)),
+        (Ok(first), Err(_)) if last.is_empty() => first..length,
+        (Err(_), Ok(count)) if first.is_empty() => length.saturating_sub(count)..length,
+        _ => return None,
+    })
+}
+
+impl Files {
+    pub(crate) async fn download(&self, request: &Request, found: &Found, source: Source) -> Result<Response> {
+        let (reader, opened) = self.open(found, source).await?;
+        let (name, length) = (found.path.name().unwrap_or_default(), opened.entry.length);
+        let etag = format!("\"{}-{length}\"", opened.version());
+        let is_same = request.header("if-range").is_none_or(|known| known == etag);
+        let part = request
+            .header("range")
+            .filter(|_| is_same)
+            .and_then(|header| range(header, length));
+        if part.as_ref().is_some_and(Range::is_empty) {
+            let mut response = response::bytes(StatusCode::RANGE_NOT_SATISFIABLE, "text/plain", "");
+            response::add(&mut response, "content-range", format!("bytes */{length}"));
+            return Ok(response);
+        }
+        let (Range { start, end }, transfers) = (part.clone().unwrap_or(0..length), self.transfers.clone());
+        let body = stream::once(async move {
+            let turn = transfers.begin(end - start).await;
+            let bytes = if end - start == length {
+                reader.stream()
+            } else {
+                reader.stream_range(start, end - start)
+            };
+            bytes.into_bytes_stream().map(move |bytes| {
+                let _turn = &turn;
+                bytes.map_err(io::Error::from)
+            })
+        });
+        let mut response = response::attachment(
+            name,
+            media_type(name).unwrap_or("application/octet-stream"),
+            body.flatten(),
+        );
+        response::add(&mut response, "content-length", (end - start).to_string());
+        response::add(&mut response, "accept-ranges", "bytes");
+        response::add(&mut response, "etag", etag);
+        if part.is_some() {
+            *response.status_mut() = StatusCode::PARTIAL_CONTENT;
+            response::add(
+                &mut response,
+                "content-range",
+                format!("bytes {start}-{}/{length}", end - 1),
+            );
+        }
+        Ok(response)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_range_never_leaves_the_file() {
+        for (header, expected) in [
+            ("2-3", 2..4),
+            ("2-", 2..10),
+            ("-3", 7..10),
+            ("-30", 0..10),
+            ("0-18446744073709551615", 0..10),
+        ] {
+            assert_eq!(range(&format!("bytes={header}"), 10), Some(expected));
+        }
+        assert!(range("bytes=10-", 10).unwrap().is_empty() && range("bytes=-0", 10).unwrap().is_empty());
+        for whole in ["bytes=3-2", "bytes=0-1,4-5", "bytes=-", "lines=1-2"] {
+            assert_eq!(range(whole, 10), None, "{whole}");
+        }
+    }
+}

@@ -1,0 +1,5 @@
+//! HTTP: connections, requests and responses.
+
+pub(crate) mod request;
+pub(crate) mod response;
+pub(crate) mod server;

@@ -1,0 +1,96 @@
+//! The page of a file or a symlink, with its preview.
+
+use gabion_client::terminal::text::{count, size};
+use gabion_client::{FsPath, Metadata};
+use maud::{Markup, html};
+
+use super::Frame;
+use super::parts::{self, icon};
+use crate::files::browse::{Abilities, TEXT_BYTES_MAX};
+use crate::files::download::media_type;
+use crate::files::is_regular;
+use crate::http::response::url;
+use crate::links::DAYS_MAX;
+
+/// Whether the beginning of `found` must be read for its preview.
+pub(crate) fn may_be_text(found: &Metadata) -> bool {
+    is_regular(found) && found.entry.length > 0 && media_type(&found.entry.name).is_none()
+}
+
+pub(crate) fn page(
+    frame: &Frame<'_>,
+    (path, found): (&FsPath, &Metadata),
+    mut abilities: Abilities,
+    text: Option<&str>,
+) -> Markup {
+    let (entry, owner, may_read) = (&found.entry, &found.attributes.owner, abilities.read);
+    abilities.read &= is_regular(found);
+    let facts = html! {
+        span { (size(entry.length)) }
+        span { "Modified " (parts::time(entry.modified_ms)) }
+        @if !owner.is_empty() { span { "Owned by " (parts::name(owner)) } }
+    };
+    let duration = html! {
+        p { "Anyone who has the link can download this file without signing in." }
+        label { "The link works for" select name="days" { @for days in (1..=DAYS_MAX).rev() { option value=(days) { (count(days.unsigned_abs(), "day")) } } } }
+    };
+    let actions = html! {
+        @if abilities.share {
+            button data-open="share" { (icon("link")) "Share" }
+            (parts::dialog("share", "Share with a link", &url("share", path), &duration, "Create the link"))
+        }
+        (parts::common_actions(path, abilities, true))
+    };
+    let content = html! {
+        (parts::heading(path, "files", &facts, &actions))
+        @if let Some(target) = entry.target() {
+            div.empty {
+                (icon("link"))
+                h2 { "This is a symlink" }
+                p { "It leads to " a href=(url("files", &destination(path, target))) { (parts::name(target)) } "." }
+            }
+        } @else if !may_read {
+            (parts::empty("lock", "You cannot read this file", "Its owner can change its permissions."))
+        } @else if entry.length == 0 {
+            (parts::empty("file", "This file is empty", ""))
+        } @else if let Some(text) = text {
+            // A browser drops the line end that follows the start tag.
+            pre.preview tabindex="0" role="region" aria-label="Content" { "\n" (text) }
+            @if entry.length > TEXT_BYTES_MAX { p.detail { "The preview shows the first " (size(TEXT_BYTES_MAX)) "." } }
+        } @else {
+            (media(&entry.name, &url("download", path)).unwrap_or_else(|| parts::empty("file", "There is no preview for this file", "Download it to open it.")))
+        }
+    };
+    frame.around(&parts::title(path), &content)
+}
+
+/// Returns the preview of an image, a video or a recording.
+pub(super) fn media(name: &str, source: &str) -> Option<Markup> {
+    let kind = media_type(name)?;
+    Some(html! {
+        div.preview.media {
+            @if kind.starts_with("image/") {
+                img src=(source) alt={"Preview of " (parts::shown(name))};
+            } @else if kind.starts_with("video/") {
+                video src=(source) controls preload="metadata" {}
+            } @else {
+                audio src=(source) controls preload="metadata" {}
+            }
+        }
+    })
+}
+
+/// Returns the path that the `target` of the symlink at `path` spells. Opening it checks the permissions anew.
+fn destination(path: &FsPath, target: &str) -> FsPath {
+    let parent = |path: FsPath| path.parent_and_name().map_or_else(FsPath::root, |(parent, _)| parent);
+    let start = if target.starts_with('/') {
+        FsPath::root()
+    } else {
+        parent(path.clone())
+    };
+    target.split('/').fold(start, |path, name| match name {
+        ".." => parent(path),
+        "" | "." => path,
+        name => path.join(name).unwrap_or(path),
+    })
+}

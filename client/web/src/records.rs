@@ -1,0 +1,233 @@
+//! Keeps sessions and links in the cluster, so that they survive the console and can be ended **[format]**.
+//!
+//! A record is an empty file whose modification time is its expiry. Its content is encrypted with a key that only the consoles have,
+//! and lies in a hidden attribute, which no copy or restore of a snapshot carries. The file's name is a keyed hash of the token that a
+//! browser presents. A record counts only under that name and in the timeline that wrote it, so a restore of the masters ends all.
+
+use std::time::{Duration, Instant};
+
+use base64::Engine as _;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
+use gabion_client::{
+    AttributeChange, AttributeFilter, ChangeOptions, Client, CreateOptions, DirOptions, Error, FsPath, Ino, KeyFile,
+    Metadata, Precondition, Timeline, Walk,
+};
+use gabion_protocol::access::hidden::HIDDEN_PREFIX;
+use gabion_protocol::limits::LIST_PAGE_MAX;
+use gabion_protocol::process::wall_ms;
+use parking_lot::Mutex;
+use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use ring::hmac;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+const SWEEP_PERIOD: Duration = Duration::from_secs(3600);
+/// How long the console relies on the timeline that it has read. A restore of the masters takes longer.
+const TIMELINE_TIME: Duration = Duration::from_secs(5);
+const PRIVATE: u32 = 0o700;
+
+fn attribute() -> String {
+    format!("{HIDDEN_PREFIX}web.record")
+}
+
+fn random<const BYTES: usize>() -> [u8; BYTES] {
+    let mut bytes = [0; BYTES];
+    getrandom::fill(&mut bytes).expect("the operating system provides randomness");
+    bytes
+}
+
+/// Returns 144 random bits that can stand in a URL.
+pub(crate) fn random_token() -> String {
+    BASE64.encode(random::<18>())
+}
+
+pub(crate) struct Records {
+    client: Client,
+    directory: FsPath,
+    cipher: LessSafeKey,
+    names: hmac::Key,
+    timeline: Mutex<Option<(Instant, Timeline)>>,
+}
+
+impl Records {
+    pub(crate) fn new(client: Client, directory: FsPath, key: &KeyFile) -> Self {
+        let secret = hmac::Key::new(hmac::HMAC_SHA256, key.to_text().as_bytes());
+        let cipher = UnboundKey::new(
+            &CHACHA20_POLY1305,
+            hmac::sign(&secret, b"gabion web cipher v1").as_ref(),
+        );
+        Self {
+            client: client.without_symlinks(),
+            directory,
+            timeline: Mutex::default(),
+            cipher: LessSafeKey::new(cipher.expect("a hash has the length of a key")),
+            names: hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(&secret, b"gabion web names v1").as_ref()),
+        }
+    }
+
+    /// Encrypts `value` so that it can be opened only for the same `purpose`, and only until `until_ms`.
+    pub(crate) fn seal(&self, purpose: &str, until_ms: i64, value: &impl Serialize) -> String {
+        let (nonce, mut bytes) = (
+            random::<NONCE_LEN>(),
+            serde_json::to_vec(&(until_ms, value)).expect("a record is valid JSON"),
+        );
+        let sealed =
+            self.cipher
+                .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(purpose), &mut bytes);
+        sealed.expect("a record is short");
+        BASE64.encode([&nonce[..], &bytes].concat())
+    }
+
+    /// Returns what [`Self::seal`] was given, unless it has expired or was changed.
+    pub(crate) fn open<T: DeserializeOwned>(&self, purpose: &str, sealed: &[u8]) -> Option<T> {
+        let mut bytes = BASE64.decode(sealed).ok()?;
+        let (nonce, rest) = bytes.split_first_chunk_mut::<NONCE_LEN>()?;
+        let plain = self
+            .cipher
+            .open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(purpose), rest)
+            .ok()?;
+        let (until_ms, value): (i64, T) = serde_json::from_slice(plain).ok()?;
+        (wall_ms() < until_ms).then_some(value)
+    }
+
+    /// Returns a name of 24 characters that stands for `secret`, and does not reveal it.
+    pub(crate) fn name_for(&self, secret: &str) -> String {
+        BASE64.encode(&hmac::sign(&self.names, secret.as_bytes()).as_ref()[..18])
+    }
+
+    fn path(&self, group: &str, token: &str) -> Result<FsPath, Error> {
+        Ok(self.directory.join(group)?.join(&self.name_for(token))?)
+    }
+
+    async fn purpose(&self, group: &str, name: &str) -> Result<String, Error> {
+        let known = self
+            .timeline
+            .lock()
+            .filter(|(since, _)| since.elapsed() < TIMELINE_TIME);
+        let timeline = match known {
+            Some((_, timeline)) => timeline,
+            None => {
+                let timeline = Timeline::of_number(self.client.operator().status().await?.term);
+                self.timeline.lock().insert((Instant::now(), timeline)).1
+            }
+        };
+        Ok(format!("{} {group} {name}", timeline.0))
+    }
+
+    /// Creates the directory, and fails unless it can be written.
+    pub(crate) async fn prepare(&self) -> Result<(), Error> {
+        self.client
+            .create_dir_with(&self.directory, DirOptions::default().parents(true).mode(PRIVATE))
+            .await?;
+        self.client
+            .check_right(Ino::ROOT, &self.directory, gabion_client::Right::Write)
+            .await
+    }
+
+    /// Stores `value` under `token` in `group`. It replaces a record only if that `exists`, so an ended session stays ended.
+    pub(crate) async fn put(
+        &self,
+        (group, token): (&str, &str),
+        until_ms: i64,
+        value: &(impl Serialize + Sync),
+        exists: bool,
+    ) -> Result<(), Error> {
+        let (path, purpose) = (
+            self.path(group, token)?,
+            self.purpose(group, &self.name_for(token)).await?,
+        );
+        let mut change = ChangeOptions::from(if exists {
+            Precondition::Exists
+        } else {
+            Precondition::Absent
+        });
+        let value = self.seal(&purpose, until_ms, value).into_bytes();
+        change.attributes.changes.push(AttributeChange::Set {
+            name: attribute(),
+            value,
+        });
+        change.attributes.modified_ms = Some(until_ms);
+        let names = self.client.at(Ino::ROOT);
+        if exists {
+            return names.update(&path, change).await.map(drop);
+        }
+        self.prepare().await?;
+        names
+            .create_empty(&path, CreateOptions::default().parents(true).mode(0o600), change)
+            .await
+            .map(drop)
+    }
+
+    pub(crate) async fn get<T: DeserializeOwned>(&self, group: &str, token: &str) -> Result<Option<T>, Error> {
+        match self
+            .client
+            .at(Ino::ROOT)
+            .stat(&self.path(group, token)?, AttributeFilter::Named(vec![attribute()]))
+            .await
+        {
+            Err(error) if error.is_not_found() => Ok(None),
+            found => self.content(group, &found?).await,
+        }
+    }
+
+    async fn content<T: DeserializeOwned>(&self, group: &str, record: &Metadata) -> Result<Option<T>, Error> {
+        let purpose = self.purpose(group, &record.entry.name).await?;
+        Ok(record
+            .attribute(&attribute())
+            .and_then(|sealed| self.open(&purpose, sealed)))
+    }
+
+    /// Returns the valid records of `group`.
+    pub(crate) async fn list<T: DeserializeOwned>(&self, group: &str) -> Result<Vec<T>, Error> {
+        let (directory, names, mut valid, mut after) =
+            (self.directory.join(group)?, self.client.at(Ino::ROOT), Vec::new(), None);
+        loop {
+            let filter = AttributeFilter::Named(vec![attribute()]);
+            let page = match names
+                .list(&directory, after.as_deref(), LIST_PAGE_MAX as u32, filter)
+                .await
+            {
+                Err(error) if error.is_not_found() => return Ok(valid),
+                page => page?,
+            };
+            for record in page.entries {
+                valid.extend(self.content(group, &record).await?);
+                after = Some(record.entry.name);
+            }
+            if !page.more {
+                return Ok(valid);
+            }
+        }
+    }
+
+    pub(crate) async fn remove(&self, group: &str, token: &str) -> Result<(), Error> {
+        match self.client.delete(&self.path(group, token)?).await {
+            Err(error) if error.is_not_found() => Ok(()),
+            deleted => deleted.map(drop),
+        }
+    }
+
+    /// Deletes the expired records now and then.
+    pub(crate) async fn sweep_periodically(&self) {
+        loop {
+            let mut walk = Walk::to_depth(self.client.clone(), self.directory.clone(), 2);
+            while let Some(Ok((path, entry))) = walk.next().await {
+                // The directory may be one that holds other files too.
+                let filter = AttributeFilter::Named(vec![attribute()]);
+                if entry.is_file()
+                    && entry.modified_ms < wall_ms()
+                    && self
+                        .client
+                        .at(Ino::ROOT)
+                        .stat(&path, filter)
+                        .await
+                        .is_ok_and(|found| found.attribute(&attribute()).is_some())
+                    && let Err(error) = self.client.delete(&path).await
+                {
+                    tracing::debug!(%error, "cannot delete an expired record");
+                }
+            }
+            tokio::time::sleep(SWEEP_PERIOD).await;
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! Assembles a console, and runs it.
+
+use std::sync::Arc;
+
+use gabion_client::terminal::Failure;
+use gabion_client::{Client, ErrorCode, FsPath, Right, Rights, Role};
+use gabion_protocol::https::{Acceptor, CertificateFiles};
+use gabion_protocol::output::{data, note};
+use gabion_protocol::{process, service};
+use parking_lot::Mutex;
+use tokio::net::TcpListener;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::args::Arguments;
+use crate::http::server;
+use crate::records::{Records, random_token};
+use crate::sign_in::people::People;
+use crate::sign_in::provider::Provider;
+use crate::sign_in::{CALLBACK, Method};
+
+const STATE_NAME: &str = ".web";
+
+/// What all requests share.
+pub(crate) struct Console {
+    pub(crate) method: Method,
+    pub(crate) people: People,
+    pub(crate) records: Records,
+    /// The scheme, host and port at which browsers reach the console, if the operator has named them.
+    pub(crate) origin: Option<String>,
+    pub(crate) is_https: bool,
+}
+
+pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
+    process::raise_file_limit();
+    let cannot_listen = |error| Failure::local("listen on", &arguments.listen, &error);
+    let listener = TcpListener::bind(&arguments.listen).await.map_err(cannot_listen)?;
+    let address = listener.local_addr().map_err(cannot_listen)?;
+    if arguments.url.is_none() && !address.ip().is_loopback() {
+        let help = "add --url and --issuer, or reach the console through an SSH tunnel";
+        return Err(Failure::usage(
+            "without a provider, the console listens only on this machine",
+            help,
+        ));
+    }
+    let tls = match arguments.tls_certificate.clone().zip(arguments.tls_key.clone()) {
+        Some((certificate, key)) => Some(Acceptor::open(CertificateFiles { certificate, key }).await?),
+        None => None,
+    };
+    let config = arguments.cluster.config()?;
+    let people = People::connect(config.clone(), arguments.transfers.into()).await?;
+    let (client, origin) = (
+        people.console().clone(),
+        arguments.url.as_ref().map(|url| url.origin().ascii_serialization()),
+    );
+    let own = client.rights().await?;
+    let state = arguments
+        .state
+        .clone()
+        .map_or_else(|| default_state(&own.rights, origin.is_some()), Ok)?;
+    let records = Records::new(client.clone(), state.clone(), &config.key);
+    let (method, announcement) = match &origin {
+        Some(origin) => {
+            require_signing_in(&client, own.identity.role, &records, &state).await?;
+            let provider = Provider::new(&arguments.provider, format!("{origin}{CALLBACK}"))?;
+            if let Err(problem) = provider.check().await {
+                tracing::warn!(error = problem.message, "people cannot sign in yet");
+            }
+            (
+                Method::Provider(Box::new(provider)),
+                format!("The console is at {origin}\nIts redirect URI is {origin}{CALLBACK}\n"),
+            )
+        }
+        None => {
+            let (code, scheme) = (random_token(), if tls.is_some() { "https" } else { "http" });
+            let announcement = format!("{scheme}://{address}/welcome?code={code}\n");
+            if !arguments.quiet {
+                note(format_args!(
+                    "Open this address in a browser. It works once, and acts as {}:",
+                    own.identity
+                ));
+            }
+            (Method::Code(Mutex::new(Some(code))), announcement)
+        }
+    };
+    let is_https = origin
+        .as_ref()
+        .map_or_else(|| tls.is_some(), |origin| origin.starts_with("https:"));
+    let console = Arc::new(Console {
+        method,
+        people,
+        records,
+        origin,
+        is_https,
+    });
+    let sweeper = Arc::clone(&console);
+    let _sweeping = AbortOnDropHandle::new(tokio::spawn(async move { sweeper.records.sweep_periodically().await }));
+    data(&announcement).map_err(Failure::stdout)?;
+    service::notify_ready();
+    let stopped = server::run(console, listener, tls, process::stop_requested()).await;
+    stopped.map_err(|error| Failure::local("wait for", "signals", &error))
+}
+
+/// Returns the directory for records. A key that serves only its own holder may be unable to write the usual one.
+fn default_state(rights: &Rights, is_shared: bool) -> Result<FsPath, gabion_client::Error> {
+    let writable = rights
+        .grants
+        .iter()
+        .find(|grant| grant.right >= Right::Write)
+        .filter(|_| !is_shared);
+    let usual = FsPath::root().join(STATE_NAME)?;
+    Ok(match writable {
+        Some(grant) if !rights.allows(Right::Write, &usual) => grant.path.join(STATE_NAME)?,
+        _ => usual,
+    })
+}
+
+/// Fails unless the console's key can sign people in and store their sessions.
+async fn require_signing_in(client: &Client, role: Role, records: &Records, state: &FsPath) -> Result<(), Failure> {
+    if role != Role::Client {
+        return Err(Failure::usage(
+            "only a client key can sign people in",
+            "give the console a client key of its own with --key-file",
+        ));
+    }
+    if !client.is_known_at_level(gabion_protocol::Feature::SignIn.level()) {
+        let help = "finish the upgrade of the cluster; see `gabion admin upgrade status`";
+        return Err(Failure::code(
+            ErrorCode::WrongVersion,
+            "signing in needs feature level 5",
+            help,
+        ));
+    }
+    let help = format!("create {state} and grant it to the console's key, or choose another directory with --state");
+    records
+        .prepare()
+        .await
+        .map_err(|error| Failure::from(error).advise(ErrorCode::WrongRole, &help))
+}

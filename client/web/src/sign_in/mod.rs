@@ -1,0 +1,222 @@
+//! Finds out who a browser belongs to.
+//!
+//! With a provider, the cookie is a random token for a [record](crate::records), so signing out really ends the session. Without one,
+//! the cookie only proves that the browser has opened the one-time address.
+
+pub(crate) mod people;
+pub(crate) mod provider;
+
+use gabion_protocol::process::wall_ms;
+use hyper::StatusCode;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use subtle::ConstantTimeEq as _;
+
+use crate::files::Files;
+use crate::http::request::Request;
+use crate::http::response::{self, Response};
+use crate::problem::{Problem, Result};
+use crate::records::random_token;
+use crate::serve::Console;
+use people::Person;
+use provider::{Attempt, Confirmed, Provider};
+
+pub(crate) const CALLBACK: &str = "/callback";
+const SESSIONS: &str = "sessions";
+const SESSION_MS: i64 = 12 * 3_600_000;
+/// How long a person has to sign in at the provider.
+const ATTEMPT_MS: i64 = 15 * 60_000;
+/// The longest address that a person returns to after signing in. It travels in a cookie.
+const RETURN_BYTES_MAX: usize = 2000;
+
+/// How people get in.
+pub(crate) enum Method {
+    /// With this code, until it has been used.
+    Code(Mutex<Option<String>>),
+    Provider(Box<Provider>),
+}
+
+#[derive(Serialize, Deserialize)]
+struct Session {
+    confirmed: Confirmed,
+    checked_ms: i64,
+    until_ms: i64,
+}
+
+impl Console {
+    /// Returns the name of a cookie. Browsers keep a name with this prefix from being set by another subdomain.
+    fn cookie_name(&self, purpose: &str) -> String {
+        format!("{}gabion-{purpose}", if self.is_https { "__Host-" } else { "" })
+    }
+
+    fn set_cookie(&self, response: &mut Response, purpose: &str, value: &str, ms: i64) {
+        let (name, secure) = (self.cookie_name(purpose), if self.is_https { "; Secure" } else { "" });
+        response::add(
+            response,
+            "set-cookie",
+            format!(
+                "{name}={value}; Path=/; Max-Age={}; HttpOnly; SameSite=Lax{secure}",
+                ms / 1000
+            ),
+        );
+    }
+
+    /// Returns the files of whoever has sent `request`, or `None` if nobody is signed in.
+    pub(crate) async fn authenticate(&self, request: &Request) -> Result<Option<Files>> {
+        let provider = match &self.method {
+            Method::Provider(provider) => provider,
+            Method::Code(_) => {
+                let proof = request
+                    .cookie(&self.cookie_name("key"))
+                    .and_then(|cookie| self.records.open::<()>("key", cookie.as_bytes()));
+                return Ok(proof.map(|()| self.people.key_holder()));
+            }
+        };
+        let Some(token) = request.cookie(&self.cookie_name("session")) else {
+            return Ok(None);
+        };
+        let mut session: Option<Session> = self.records.get(SESSIONS, token).await?;
+        if session
+            .as_ref()
+            .is_some_and(|session| provider.is_due(session.checked_ms))
+        {
+            session = Box::pin(self.recheck(provider, token)).await?;
+        }
+        match session {
+            Some(session) => self.people.files_of(&session.confirmed.person).await.map(Some),
+            None => Ok(None),
+        }
+    }
+
+    /// Asks the provider whether the person of a session may stay, and which groups they have now.
+    async fn recheck(&self, provider: &Provider, token: &str) -> Result<Option<Session>> {
+        // A refresh token may work only once.
+        let _turn = self.people.turn_for(token).await;
+        let session = self.records.get::<Session>(SESSIONS, token).await?;
+        let Some(old) = session.as_ref().filter(|session| provider.is_due(session.checked_ms)) else {
+            return Ok(session);
+        };
+        let Some(confirmed) = provider.refresh(&old.confirmed).await? else {
+            // Another console may have used the token first.
+            return Ok(self
+                .records
+                .get::<Session>(SESSIONS, token)
+                .await?
+                .filter(|session| !provider.is_due(session.checked_ms)));
+        };
+        self.people.admit(&confirmed.person).await?;
+        let session = Session {
+            confirmed,
+            checked_ms: wall_ms(),
+            until_ms: old.until_ms,
+        };
+        self.records
+            .put((SESSIONS, token), session.until_ms, &session, true)
+            .await?;
+        Ok(Some(session))
+    }
+
+    /// Answers a request of somebody who is not signed in.
+    pub(crate) async fn ask_to_sign_in(&self, request: &Request) -> Result<Response> {
+        let provider = match &self.method {
+            Method::Provider(provider) if request.head.method.is_safe() && !request.is_from_script() => provider,
+            Method::Provider(_) => {
+                return Err(signed_out(
+                    "Your session has ended. Sign in again, and then repeat this.",
+                ));
+            }
+            Method::Code(_) => {
+                return Err(signed_out(
+                    "Start `gabion serve web` again, and open the address that it prints.",
+                ));
+            }
+        };
+        // A route that begins with a slash or a backslash could lead to another host.
+        let is_page = matches!(request.route().0, "files" | "history" | "download" | "links");
+        let wanted = request
+            .head
+            .uri
+            .path_and_query()
+            .map(ToString::to_string)
+            .filter(|url| is_page && url.len() <= RETURN_BYTES_MAX);
+        let (address, attempt) = provider.begin(wanted.unwrap_or_else(|| "/".to_owned())).await?;
+        let mut response = response::redirect(&address);
+        let sealed = self.records.seal("attempt", wall_ms() + ATTEMPT_MS, &attempt);
+        self.set_cookie(&mut response, &attempt_cookie(&attempt.state), &sealed, ATTEMPT_MS);
+        Ok(response)
+    }
+
+    /// Finishes a sign-in when the provider has sent the browser back.
+    pub(crate) async fn callback(&self, request: &Request) -> Result<Response> {
+        let (Method::Provider(provider), Some(state)) = (&self.method, request.text("state")) else {
+            return Err(Problem::invalid("This address is only for the provider."));
+        };
+        let sealed = request
+            .cookie(&self.cookie_name(&attempt_cookie(state)))
+            .unwrap_or_default();
+        let attempt = self
+            .records
+            .open::<Attempt>("attempt", sealed.as_bytes())
+            .filter(|attempt| attempt.state == state);
+        let attempt = attempt.ok_or_else(|| {
+            signed_out("The sign-in has taken too long, or has begun in another browser or at another address.")
+        })?;
+        if let Some(error) = request.text("error_description").or_else(|| request.text("error")) {
+            return Err(signed_out(&format!("The provider has refused the sign-in: {error}")));
+        }
+        let confirmed = provider.finish(&attempt, request.required("code")?).await?;
+        self.people.admit(&confirmed.person).await?;
+        let Person { name, groups } = &confirmed.person;
+        tracing::info!(person = name, subject = confirmed.subject, ?groups, "signed in");
+        let (token, checked_ms) = (random_token(), wall_ms());
+        let session = Session {
+            confirmed,
+            checked_ms,
+            until_ms: checked_ms + SESSION_MS,
+        };
+        self.records
+            .put((SESSIONS, &token), session.until_ms, &session, false)
+            .await?;
+        let mut response = response::redirect(&attempt.return_to);
+        self.set_cookie(&mut response, "session", &token, SESSION_MS);
+        self.set_cookie(&mut response, &attempt_cookie(state), "", 0);
+        Ok(response)
+    }
+
+    /// Admits the browser that presents the one-time code.
+    pub(crate) async fn welcome(&self, request: &Request) -> Result<Response> {
+        let (mut response, presented) = (response::redirect("/"), request.text("code").unwrap_or_default());
+        let is_presented = |code: &mut String| code.as_bytes().ct_eq(presented.as_bytes()).into();
+        if matches!(&self.method, Method::Code(code) if code.lock().take_if(is_presented).is_some()) {
+            self.set_cookie(
+                &mut response,
+                "key",
+                &self.records.seal("key", wall_ms() + SESSION_MS, &()),
+                SESSION_MS,
+            );
+        } else if self.authenticate(request).await?.is_none() {
+            return Err(signed_out(
+                "This address works only once. Start `gabion serve web` again to get a new one.",
+            ));
+        }
+        Ok(response)
+    }
+
+    pub(crate) async fn sign_out(&self, request: &Request) -> Result<Response> {
+        if let Some(token) = request.cookie(&self.cookie_name("session")) {
+            self.records.remove(SESSIONS, token).await?;
+        }
+        let mut response = response::redirect("/signed-out");
+        self.set_cookie(&mut response, "session", "", 0);
+        Ok(response)
+    }
+}
+
+/// Returns the purpose of the cookie for one attempt. Several tabs can sign in at once, and abandoned attempts fill only a few cookies.
+fn attempt_cookie(state: &str) -> String {
+    format!("attempt-{}", state.bytes().map(usize::from).sum::<usize>() % 8)
+}
+
+fn signed_out(message: &str) -> Problem {
+    Problem::new(StatusCode::UNAUTHORIZED, message)
+}

@@ -1,0 +1,163 @@
+//! Gives each person a client with their own key, and an account for the checks of modes and ACLs.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::num::NonZero;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use gabion_client::terminal::people::UserNames;
+use gabion_client::{Client, Config, Error};
+use gabion_protocol::permissions::Account;
+use hyper::StatusCode;
+use lru::LruCache;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::sync::Semaphore;
+
+use crate::files::{Files, Transfers};
+use crate::problem::{Problem, Result};
+
+/// The number of people whose clients stay connected. An idle client needs little memory, but has a connection to each server.
+const CLIENTS_MAX: NonZero<usize> = NonZero::new(128).expect("it is not zero");
+/// The memory of one client for file data.
+const CLIENT_BYTES: u64 = 64 << 20;
+/// How long an answer of this machine's directory service counts, as in a mount.
+const ACCOUNT_TIME: Duration = Duration::from_secs(30);
+
+/// A person as the provider has described them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Person {
+    pub(crate) name: String,
+    pub(crate) groups: Vec<String>,
+}
+
+#[derive(Clone)]
+struct Connected {
+    client: Client,
+    transfers: Transfers,
+    /// What this machine knows of the person, and since when.
+    local: Option<(Instant, Option<Account>)>,
+}
+
+pub(crate) struct People {
+    config: Config,
+    console: Connected,
+    connected: Mutex<LruCache<String, Connected>>,
+    transfers: (Arc<Semaphore>, usize),
+    names: Arc<UserNames>,
+    turns: ([tokio::sync::Mutex<()>; 32], RandomState),
+}
+
+impl People {
+    /// Connects with the console's own key. At most `transfers` large ones will run at once.
+    pub(crate) async fn connect(mut config: Config, transfers: usize) -> Result<Self, Error> {
+        (config.memory_bytes_max, config.disk_cache) = (CLIENT_BYTES, None);
+        let (client, all) = (
+            Client::connect(config.clone()).await?,
+            Arc::new(Semaphore::new(transfers)),
+        );
+        Ok(Self {
+            config,
+            console: Connected {
+                client,
+                transfers: Transfers::new(&all, transfers),
+                local: None,
+            },
+            connected: Mutex::new(LruCache::new(CLIENTS_MAX)),
+            transfers: (all, transfers),
+            names: Arc::new(UserNames::here()),
+            turns: Default::default(),
+        })
+    }
+
+    pub(crate) fn console(&self) -> &Client {
+        &self.console.client
+    }
+
+    /// Returns the files as the console's own key sees them. As on the command line, modes do not restrict it.
+    pub(crate) fn key_holder(&self) -> Files {
+        Files::new(&self.console.client, None, self.console.transfers.clone())
+    }
+
+    /// Waits until no other request works on the same `subject`.
+    pub(super) async fn turn_for(&self, subject: &str) -> tokio::sync::MutexGuard<'_, ()> {
+        let (turns, hasher) = &self.turns;
+        turns[hasher.hash_one(subject) as usize % turns.len()].lock().await
+    }
+
+    /// Tells the masters the groups of `person`. Fails if they give that person nothing.
+    pub(super) async fn admit(&self, Person { name, groups }: &Person) -> Result<()> {
+        // These would own the files of the superuser, or of a user who is stored by number.
+        if name == "root" || name.parse::<u32>().is_ok() {
+            return Err(Problem::new(
+                StatusCode::FORBIDDEN,
+                format!("Nobody can sign in with the user name {name}."),
+            ));
+        }
+        match self
+            .console
+            .client
+            .sign_in(name, Some(groups.clone()))
+            .await
+            .map_err(Problem::from)
+        {
+            Err(mut problem) if problem.status == StatusCode::FORBIDDEN => {
+                problem.message += &match groups.is_empty() {
+                    true => " The provider has named no groups for you.".to_owned(),
+                    false => format!(" The provider has named these groups for you: {}.", groups.join(", ")),
+                };
+                Err(problem)
+            }
+            key => key.map(drop),
+        }
+    }
+
+    /// Returns the files as `person` sees them, with the groups that the masters were last told.
+    pub(crate) async fn files_of(&self, person: &Person) -> Result<Files> {
+        let known = self.connected.lock().get(&person.name).cloned();
+        let mut connected = match known {
+            Some(connected) => connected,
+            None => {
+                let mut config = self.config.clone();
+                config.key = self.console.client.sign_in(&person.name, None).await?;
+                let (client, transfers) = (
+                    Box::pin(Client::connect(config)).await?,
+                    Transfers::new(&self.transfers.0, self.transfers.1),
+                );
+                self.connected
+                    .lock()
+                    .get_or_insert(person.name.clone(), || Connected {
+                        client,
+                        transfers,
+                        local: None,
+                    })
+                    .clone()
+            }
+        };
+        if connected
+            .local
+            .as_ref()
+            .is_none_or(|(since, _)| since.elapsed() > ACCOUNT_TIME)
+        {
+            let (names, name) = (Arc::clone(&self.names), person.name.clone());
+            let Ok(Ok(account)) = tokio::task::spawn_blocking(move || names.account(&name)).await else {
+                return Err(Problem::unavailable(
+                    "The directory service does not answer. Please try again in a moment.",
+                ));
+            };
+            connected.local = Some((Instant::now(), account));
+            self.connected.lock().put(person.name.clone(), connected.clone());
+        }
+        // A user whom this machine knows has exactly the groups that a mount would use.
+        let local = connected.local.and_then(|(_, account)| account);
+        let user = crate::files::User {
+            person: person.clone(),
+            group: local.as_ref().and_then(|account| account.groups.first().cloned()),
+            account: local.unwrap_or_else(|| Account {
+                names: vec![person.name.clone()],
+                groups: person.groups.clone(),
+            }),
+        };
+        Ok(Files::new(&connected.client, Some(user), connected.transfers))
+    }
+}

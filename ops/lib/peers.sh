@@ -1,0 +1,28 @@
+# shellcheck shell=bash
+# Installs the other systems that tests run beside Gabion. Sourced, after common.sh and setup.sh.
+# Each function takes a directory, and exports it for the tests. A test whose programs are missing says that it is skipped.
+
+# The S3 stores from which `gabion import` copies, and the client that compares both sides.
+need_s3_stores() {
+  ! have micromamba || install_once "$1" conda minio-server=2025.01.20.14.49.07 seaweedfs=4.18
+  install_once "$1" python 'boto3[crt]==1.45.8'
+  export GABION_TEST_S3_STORES=$1
+}
+
+# The compiler that checks the console's scripts, and what drives and signs in the browser.
+need_web_packages() {
+  have npm || install_packages 'to test the console' npm npm npm npm npm || true
+  install_once "$1" node axe-core@4.14.1 oidc-provider@8.8.1 playwright-core@1.66.1 typescript@7.1.2
+  export GABION_TEST_WEB_PACKAGES=$1/node/node_modules
+  [ -d "$GABION_TEST_WEB_PACKAGES" ]
+}
+
+need_browser() {
+  have chromium || install_packages 'to test the console' chromium chromium chromium chromium chromium ||
+    say "note: Chromium is missing; the tests of the console will be skipped"
+}
+
+check_web_scripts() {
+  "$GABION_TEST_WEB_PACKAGES/.bin/tsc" --noEmit --allowJs --checkJs --strict --target es2022 --moduleDetection force \
+    --lib es2022,dom,dom.iterable "$top"/client/web/assets/*.js
+}

@@ -1,0 +1,5 @@
+use gabion as _;
+
+fn main() -> std::process::ExitCode {
+    gabion_web::main()
+}

@@ -1,0 +1,122 @@
+// Starts a console, a real OpenID Connect provider and Chromium, all on the test's own addresses.
+
+const assert = require("node:assert/strict");
+const { execFile, execFileSync, spawn } = require("node:child_process");
+const { once } = require("node:events");
+const fs = require("node:fs");
+const readline = require("node:readline");
+const { pathToFileURL } = require("node:url");
+const { promisify } = require("node:util");
+const { chromium } = require("playwright-core");
+
+const { CONSOLE_ADDRESS, PROVIDER_ADDRESS, GABION, SCREENSHOTS, WEB_KEY_FILE } = process.env;
+const origin = `http://${CONSOLE_ADDRESS}`;
+const issuer = `http://${PROVIDER_ADDRESS}`;
+// Standard output belongs to the test that runs this script.
+console.info = console.error;
+
+/** Runs the command line as an operator. */
+const gabion = async (...words) => (await promisify(execFile)(GABION, words, { encoding: "latin1", maxBuffer: 1 << 30 })).stdout;
+
+async function put(path, content) {
+  fs.writeFileSync("content", content);
+  await gabion("upload", "--force", "--parents", "content", path);
+}
+
+/** Starts a console, and returns its process with the first line that it has printed. */
+async function startConsole(...options) {
+  const words = ["--pdeathsig", "KILL", GABION, "serve", "web", "--listen", CONSOLE_ADDRESS, "--key-file", WEB_KEY_FILE, ...options];
+  const child = spawn("setpriv", words, { stdio: ["ignore", "pipe", "inherit"] });
+  const ended = once(child, "exit");
+  const [line] = await Promise.race([once(readline.createInterface(child.stdout), "line"), ended]);
+  assert.equal(typeof line, "string", "the console has not started");
+  return { line, kill: () => child.kill("SIGKILL") && ended };
+}
+
+/** Starts a provider for `people`, whose groups a test can change, and a console that uses it. `spoil` may change its tokens. */
+async function startWithProvider(people, { options = [], spoil = () => {} } = {}) {
+  const { default: Provider } = await import(pathToFileURL(require.resolve("oidc-provider")));
+  const provider = new Provider(issuer, {
+    clients: [{ client_id: "gabion", client_secret: "se+cret", redirect_uris: [`${origin}/callback`], grant_types: ["authorization_code", "refresh_token"] }],
+    claims: { profile: ["preferred_username"], groups: ["groups"] },
+    cookies: { keys: ["test"] },
+    // Its own pages for signing in load fonts from elsewhere.
+    features: { devInteractions: { enabled: false } },
+    renderError: (context, error) => (context.body = error),
+    findAccount: (_, name) => people[name] && { accountId: name, claims: () => ({ sub: name, preferred_username: name, groups: people[name] }) },
+    issueRefreshToken: () => true,
+    rotateRefreshToken: true,
+    ttl: { AccessToken: 3600, Grant: 3600, IdToken: 3600, Interaction: 3600, RefreshToken: 3600, Session: 3600 },
+  });
+  provider.use(async (context, next) => {
+    if (!context.path.startsWith("/interaction/")) {
+      await next();
+      if (context.path === "/token" && context.body.id_token) await spoil(context.body, provider);
+    } else if (!context.query.user) {
+      context.body = '<!doctype html><title>Provider</title><form><input name="user" aria-label="User"></form>';
+    } else {
+      const grant = new provider.Grant({ accountId: context.query.user, clientId: "gabion" });
+      grant.addOIDCScope("openid profile groups");
+      const result = { login: { accountId: context.query.user }, consent: { grantId: await grant.save() } };
+      context.redirect(await provider.interactionResult(context.req, context.res, result));
+    }
+  });
+  const [host, port] = PROVIDER_ADDRESS.split(":");
+  await once(provider.listen(port, host), "listening");
+  fs.writeFileSync("secret", "se+cret\r\n");
+  return startConsole("--url", origin, "--issuer", issuer, "--client-secret-file", "secret", ...options);
+}
+
+/** Signs in without a browser, and returns a function that sends requests as that person. It follows no redirect. */
+async function signIn(user) {
+  const cookies = new Map();
+  const send = async (url, { headers, ...options } = {}) => {
+    const cookie = [...cookies].map((pair) => pair.join("=")).join("; ");
+    const response = await fetch(new URL(url, origin), { redirect: "manual", ...options, headers: { cookie, origin, ...headers } });
+    for (const line of response.headers.getSetCookie()) cookies.set(...line.match(/^([^=]*)=([^;]*)/).slice(1));
+    const bytes = Buffer.from(await response.arrayBuffer());
+    return { status: response.status, headers: response.headers, bytes, text: bytes.toString() };
+  };
+  let [url, response] = [new URL("/", origin)];
+  while ((response = await send(url.pathname.startsWith("/interaction/") ? `${url}?user=${encodeURIComponent(user)}` : url)).headers.has("location")) {
+    url = new URL(response.headers.get("location"), url);
+  }
+  const post = (url, fields = {}, headers = {}) => send(url, { method: "POST", body: new URLSearchParams(fields), headers });
+  return Object.assign(send, { post, cookies, landing: response });
+}
+
+async function openBrowser() {
+  const executablePath = execFileSync("sh", ["-c", "command -v chromium"], { encoding: "utf8" }).trim();
+  // No name resolves, so the browser can reach only the addresses that the test gives it.
+  const args = ["--disable-gpu", "--disable-quic", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*"];
+  const browser = await chromium.launch({ executablePath, args, timeout: 0 });
+  const context = await browser.newContext({ viewport: { width: 1200, height: 720 }, locale: "en-GB", timezoneId: "Europe/Berlin" });
+  context.setDefaultTimeout(120_000);
+  const page = await context.newPage();
+  page.on("pageerror", (error) => assert.fail(error));
+  return page;
+}
+
+/** Checks a screen with axe-core, wide and light as well as narrow and dark. With SCREENSHOTS, it also saves all four looks. */
+async function inspect(page, name) {
+  await page.evaluate(require("axe-core").source);
+  const looks = [[380, "dark"], ...(SCREENSHOTS ? [[380, "light"], [1200, "dark"]] : []), [1200, "light"]];
+  for (const [width, colorScheme] of looks) {
+    await page.setViewportSize({ width, height: 720 });
+    await page.emulateMedia({ colorScheme });
+    if (SCREENSHOTS) await page.screenshot({ path: `${SCREENSHOTS}/${name}-${width}-${colorScheme}.png` });
+    const violations = await page.evaluate(async () => (await axe.run({ preload: false })).violations.map(({ id, nodes }) => [id, nodes[0].html]));
+    assert.deepEqual(violations, [], `${name}, ${width}, ${colorScheme}`);
+    assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), width, `${name} is too wide`);
+  }
+}
+
+/** Runs a test, and ends the process. The consoles and the browser end with it. */
+function main(test) {
+  test().then(() => process.exit(0), (error) => {
+    console.error(error);
+    process.exit(1);
+  });
+}
+
+module.exports = { gabion, inspect, issuer, main, openBrowser, origin, put, signIn, startConsole, startWithProvider };

@@ -1,0 +1,122 @@
+//! The web console, driven with Chromium. Each test is a script beside this file, which starts its own console and provider.
+
+#![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::path::Path;
+
+use gabion_tests::binaries::binary;
+use gabion_tests::command::Tool;
+use gabion_tests::mount::{self, Mount};
+use gabion_tests::skip::{missing, skip};
+use gabion_tests::{Cluster, seconds};
+
+/// Returns the script `name`, or `None` if the test must be skipped. It gets none of the tester's environment.
+fn script(cluster: &Cluster, name: &str, variables: &[String]) -> Option<Tool> {
+    let packages = std::env::var("GABION_TEST_WEB_PACKAGES")
+        .ok()
+        .filter(|packages| Path::new(packages).exists());
+    let (None, Some(packages)) = (missing(&["node", "chromium", "python3"]), packages) else {
+        skip(
+            &format!("web, {name}"),
+            "needs root, Chromium, and the packages that ops/test installs",
+        );
+        return None;
+    };
+    let (home, access) = (cluster.scratch("home"), cluster.access());
+    std::fs::create_dir(&home).unwrap();
+    let tool = Tool::new(Path::new("/usr/bin/env")).args([
+        "-i",
+        &format!("PATH={}", std::env::var("PATH").unwrap()),
+        &format!("HOME={}", home.display()),
+        &format!("NODE_PATH={packages}"),
+        &format!(
+            "SCREENSHOTS={}",
+            std::env::var("GABION_TEST_SCREENSHOTS").unwrap_or_default()
+        ),
+        &format!("GABION={}", binary("gabion").display()),
+        &format!("GABION_MASTERS={}", access.masters.join(",")),
+        &format!(
+            "GABION_KEY_FILE={}",
+            cluster.issue("operator", "tester", "tester.key").display()
+        ),
+        &format!("GABION_STALL_TIMEOUT={}", access.stall_timeout_text()),
+        &format!("WEB_KEY_FILE={}", cluster.issue("client", "web", "web.key").display()),
+        &format!("CONSOLE_ADDRESS={}", cluster.spare_address(90)),
+        &format!("PROVIDER_ADDRESS={}", cluster.spare_address(91)),
+        "LC_ALL=C.UTF-8",
+    ]);
+    let script = Path::new("tests/web").join(name).canonicalize().unwrap();
+    Some(
+        tool.args(variables)
+            .arg("node")
+            .arg(script)
+            .directory(&home)
+            .deadline(seconds(600)),
+    )
+}
+
+fn run(name: &str) {
+    let cluster = Cluster::plan().masters(1).start();
+    if let Some(script) = script(&cluster, name, &[]) {
+        script.run().ok();
+    }
+}
+
+#[test]
+fn a_person_can_do_their_work_and_every_screen_is_accessible() {
+    run("tour.js");
+}
+
+#[test]
+fn sessions_and_links_end_when_they_must() {
+    run("sessions.js");
+}
+
+#[test]
+fn an_upload_resumes_after_the_console_and_the_leader_are_killed() {
+    let mut cluster = Cluster::plan().start();
+    let Some(script) = script(&cluster, "resume.js", &[]) else {
+        return;
+    };
+    let mut running = script.start_piped();
+    for request in BufReader::new(running.stdout.take().unwrap()).lines() {
+        assert_eq!(request.unwrap(), "kill the leader");
+        cluster.kill(&cluster.wait_leader());
+        writeln!(running.stdin.as_mut().unwrap(), "done").unwrap();
+    }
+    running.wait().ok();
+}
+
+#[test]
+fn two_teams_can_do_exactly_what_their_mounts_allow() {
+    if !mount::is_possible(&["setpriv", "setfacl"]) {
+        return;
+    }
+    let cluster = Cluster::plan().masters(1).start();
+    let operator = |words: &str| cluster.operator().args(words.split(' ')).run().ok();
+    operator("mkdir /lab /art /public");
+    let mounts = ["lab", "art"].map(|team| {
+        for name in [team.to_owned(), format!("web/group:{team}")] {
+            operator(&format!("admin key grant {name} /{team} --write --apply"));
+            operator(&format!(
+                "admin key grant {name} /public{} --apply",
+                if team == "lab" { " --write" } else { "" }
+            ));
+        }
+        let key = cluster.issue("client", team, &format!("{team}.key"));
+        Mount::start_with(
+            &cluster,
+            cluster.gabion().env("GABION_KEY_FILE", key),
+            &["--allow-other"],
+        )
+    });
+    let variables = [format!(
+        "MOUNTS={}:{}",
+        mounts[0].path().display(),
+        mounts[1].path().display()
+    )];
+    if let Some(script) = script(&cluster, "teams.js", &variables) {
+        script.run().ok();
+    }
+}

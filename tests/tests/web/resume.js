@@ -1,0 +1,64 @@
+// An upload appears whole or not at all, and continues after the console and the leader are killed.
+
+const assert = require("node:assert/strict");
+const crypto = require("node:crypto");
+const { once } = require("node:events");
+const fs = require("node:fs");
+const net = require("node:net");
+const { gabion, main, openBrowser, startConsole } = require("./harness.js");
+
+const LENGTH = 40 << 20;
+
+main(async () => {
+  await gabion("admin", "config", "set", "cluster.chunk_size", "2MiB", "--apply");
+  let running = await startConsole();
+  const address = new URL(running.line);
+
+  // The browser's bytes pass through here, and stop at each limit until its fault has happened.
+  let [passed, stop] = [0, Promise.resolve()];
+  const faults = [
+    [LENGTH / 2, async () => (await running.kill(), (running = await startConsole()))],
+    [(LENGTH * 7) / 8, () => (process.stdout.write("kill the leader\n"), once(process.stdin, "data"))],
+  ];
+  const valve = net.createServer(async (browser) => {
+    const server = net.connect(address.port, address.hostname);
+    server.on("error", () => {}).on("close", () => browser.destroy()).pipe(browser.on("error", () => {}));
+    try {
+      for await (const bytes of browser) {
+        if ((passed += bytes.length) > faults[0]?.[0]) {
+          const [, fault] = faults.shift();
+          stop = gabion("list", "/").then((names) => (assert.doesNotMatch(names, /large/), fault()));
+        }
+        await stop;
+        await new Promise((resolve) => server.write(bytes, resolve));
+      }
+    } catch (error) {
+      if (error instanceof assert.AssertionError) throw error;
+    }
+    server.destroy();
+  });
+  await once(valve.listen(0, address.hostname), "listening");
+
+  const page = await openBrowser();
+  const offsets = [];
+  page.on("request", (request) => request.url().includes("/upload/") && offsets.push(Number(new URL(request.url()).searchParams.get("offset"))));
+  await page.goto(running.line.replace(`:${address.port}`, `:${valve.address().port}`));
+  const content = crypto.randomBytes(LENGTH);
+  fs.writeFileSync("large", content);
+  await page.locator("#pick-files").setInputFiles("large");
+  await page.getByText("Uploaded 1 file", { exact: true }).waitFor();
+  assert.deepEqual(faults, []);
+  assert.ok(offsets[0] === 0 && offsets[1] > 0, `${offsets}`);
+  assert.ok(Buffer.from(await gabion("cat", "/large"), "latin1").equals(content));
+
+  // What is stored of another file with the same name and length does not become part of this one.
+  await gabion("rm", "/large");
+  faults.push([passed + LENGTH / 2, () => page.getByRole("button", { name: "Cancel" }).last().click()]);
+  await page.locator("#pick-files").setInputFiles("large");
+  await page.getByText("Uploaded 0 files").waitFor();
+  content[0] ^= 1;
+  fs.writeFileSync("large", content);
+  await page.locator("#pick-files").setInputFiles("large");
+  await page.getByText("Uploaded 1 file", { exact: true }).waitFor();
+  assert.ok(Buffer.from(await gabion("cat", "/large"), "latin1").equals(content));
+});

@@ -1,0 +1,90 @@
+// Each action succeeds in the console exactly if it succeeds for the same user in the mount of their team's key.
+//
+// Two equal trees get random owners, modes and ACLs. The mount acts on one, and the console on the other.
+
+const assert = require("node:assert/strict");
+const { execFileSync, spawnSync } = require("node:child_process");
+const fs = require("node:fs");
+const { gabion, main, signIn, startWithProvider } = require("./harness.js");
+
+const [lab, art] = process.env.MOUNTS.split(":");
+// Every Debian or RHEL machine has these users, each with a group of the same name.
+const USERS = { daemon: ["lab", lab], bin: ["art", art] };
+const NAMES = ["daemon", "bin", "root"];
+
+let state = Number(process.env.SEED ?? 1);
+const below = (limit) => Math.floor(((state = (state * 48271) % 2147483647) / 2147483647) * limit);
+const pick = (choices) => choices[below(choices.length)];
+const bits = () => pick([7, 7, 7, 7, 6, 5, 5, 4, 3, 1, 0]);
+
+/** What a shell does in the mount, and what the console is asked, given the path of a tree. */
+const ACTIONS = {
+  read: ["cat d/f", (send, tree) => send(`/download${tree}/d/f`)],
+  list: ["ls -l d", (send, tree) => send(`/files${tree}/d`)],
+  "read a snapshot": ["cat $OLD/d/f", (send, _, old) => send(`/download${old}/d/f`)],
+  create: ["echo 1 >d/new", (send, tree) => send(`/upload${tree}/d/new?length=1`, { method: "POST", body: "1" })],
+  replace: ["echo 1 >d/f", (send, tree) => send(`/upload${tree}/d/f?length=1&replace`, { method: "POST", body: "1" })],
+  "create a folder": ["mkdir d/sub", (send, tree) => send.post(`/folder${tree}/d`, { name: "sub" })],
+  rename: ["mv d/f d/g", (send, tree) => send.post(`/rename${tree}/d/f`, { name: "g" })],
+  move: ["mv d e/d", (send, tree) => send.post(`/move${tree}/d?itself`, { to: `${tree}/e` })],
+  delete: ["unlink d/f", (send, tree) => send.post(`/delete${tree}/d/f?itself`)],
+  "delete a folder": ["rm -r d </dev/null", (send, tree) => send.post(`/delete${tree}/d?itself`)],
+};
+
+function randomTree() {
+  const script = ["mkdir d e", "echo 0 >d/f"];
+  for (const name of ["d/f", "d", "e", "."]) {
+    script.push(`chown ${pick(NAMES)}:${pick(NAMES)} ${name}`, `chmod ${name === "d/f" ? 0 : pick([0, 0, 1, 2])}${bits()}${bits()}${bits()} ${name}`);
+    if (below(3) === 0) script.push(`setfacl -m ${pick("ug")}:${pick(NAMES)}:${bits()} ${name}`);
+  }
+  return script.join(" && ");
+}
+
+main(async () => {
+  await startWithProvider({ daemon: ["lab"], bin: ["art"] });
+  const browsers = { daemon: await signIn("daemon"), bin: await signIn("bin") };
+  const cases = Array.from({ length: 150 }, (_, number) => ({
+    number, top: pick(["/lab", "/art", "/public", "/public"]), tree: randomTree(), action: Object.keys(ACTIONS)[number % 10],
+  }));
+  const builder = (top) => (top === "/art" ? art : lab);
+  for (const { number, top, tree } of cases) {
+    execFileSync("sh", ["-ec", `for side in m c; do (mkdir ${number}$side && cd ${number}$side && ${tree}); done`], { cwd: builder(top) + top });
+  }
+  for (const top of ["/lab", "/art", "/public"]) await gabion("snapshot", "create", `${top}@s`);
+
+  const outcomes = new Set();
+  for (const { number, top, tree, action } of cases) {
+    const user = pick([...Object.keys(USERS), top === "/art" ? "bin" : "daemon", top === "/art" ? "bin" : "daemon"]);
+    const [[command, request], mount] = [ACTIONS[action], USERS[user][1]];
+    // The shell enters the mount as root, because the test's own directory is private.
+    const script = `OLD=$PWD${top}/.snapshot/s/${number}m; ${command.includes("$OLD") ? "" : `cd -P .${top}/${number}m &&`} ${command}`.replace("$PWD", ".");
+    const inMount = spawnSync("setpriv", ["--reuid", user, "--regid", user, "--init-groups", "sh", "-c", `umask 022; ${script}`], { cwd: mount });
+    const { status, text } = await request(browsers[user], `${top}/${number}c`, `${top}/.snapshot/s/${number}c`);
+    const about = `${user}: ${action} in ${top} with ${tree}: ${inMount.stderr}, ${status} ${text.match(/<p>.*?<\/p>/)}`;
+    assert.ok([200, 201, 303, 403, 404].includes(status), about);
+    assert.equal(status < 400, inMount.status === 0, about);
+    outcomes.add(`${action} ${status < 400}`);
+    if (status < 400) {
+      const describe = (side) => execFileSync("sh", ["-c", "find . | sort | xargs getfacl"], { cwd: `${mount}${top}/${number}${side}`, encoding: "utf8" });
+      assert.equal(describe("c"), describe("m"), about);
+    }
+  }
+  assert.equal(outcomes.size, 20, [...outcomes].sort().join());
+
+  // The history shows nothing that lay in a private directory, even after a public one has taken its name.
+  for (const top of ["trashed", "versioned"]) {
+    fs.mkdirSync(`${lab}/lab/${top}/d`, { recursive: true });
+    if (top === "versioned") await gabion("versions", "enable", `/lab/${top}`);
+    execFileSync("sh", ["-ec", "echo open >shown; chmod 700 d; echo secret >d/hidden"], { cwd: `${lab}/lab/${top}` });
+    for (const path of ["shown", "d/hidden", "d"]) await gabion("rm", "-r", `/lab/${top}/${path}`);
+    await gabion("mkdir", `/lab/${top}/d`);
+    const history = (await browsers.daemon(`/history/lab/${top}`)).text;
+    assert.ok(history.includes("shown") && !history.includes("hidden"), history);
+    assert.equal((await browsers.daemon(history.match(/"(\/download[^"]*shown[^"]*)"/)[1])).text, "open\n");
+    const listed = await gabion(...(top === "versioned" ? ["versions", "list"] : ["trash", "list"]), `/lab/${top}/d/hidden`);
+    const ids = listed.match(top === "versioned" ? /\b[0-9a-f]{16}\b/g : /^ *\d+/gm);
+    for (const query of ids.map((id) => `${top === "versioned" ? "version" : "trash"}=${id.trim()}`)) {
+      assert.ok([403, 404].includes((await browsers.daemon(`/download/lab/${top}/d/hidden?${query}`)).status), query);
+    }
+  }
+});
