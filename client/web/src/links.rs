@@ -95,7 +95,11 @@ impl Console {
             }
             let link: Link = self.records.get(&group(token), token).await?.ok_or_else(gone)?;
             let files = match &link.creator {
-                Some(person) => self.people.files_of(person).await?,
+                Some(person) => {
+                    self.people
+                        .files_of(&self.last_known(&person.name).await?.ok_or_else(gone)?)
+                        .await?
+                }
                 None => self.people.key_holder(),
             };
             let found = link.find(&files).await?;

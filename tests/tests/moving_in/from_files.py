@@ -15,9 +15,9 @@ CAPABILITY = struct.pack("<5I", 0x02000001, 1 << 13, 0, 0, 0)
 
 
 def sync(*words):
-    done = subprocess.run([os.environ["GABION"], "sync", "-o", "json", *words], capture_output=True, check=False)
+    done = subprocess.run([os.environ["GABION"], "sync", *words], capture_output=True, check=False)
     assert done.returncode == 0, (words, done.stderr.decode())
-    return json.loads(done.stdout)["actions"], done.stderr.decode()
+    return done.stdout, done.stderr.decode()
 
 
 def entries(top):
@@ -101,7 +101,8 @@ def round_trips():
         options = ["--archive", "--delete", *["--quick"] * (number % 2)]
         for sides in [("source", "gabion:/tree"), ("gabion:/tree", "copy")]:
             sync(*options, *sides)
-            assert sync(*options, *sides)[0] == [], (number, sides, sync(*options, *sides))
+            again = json.loads(sync("-o", "json", *options, *sides)[0])["actions"]
+            assert again == [], (number, sides, again)
         differences = subprocess.check_output(["rsync", "-aHAXni", "--checksum", "--delete", "source/", "copy"])
         assert differences == b"", (number, differences)
         assert describe(b"source") == describe(b"copy"), number

@@ -57,7 +57,7 @@ def put_in_parts(source, bucket, key, sizes, **checksum):
     parts = []
     for number, size in enumerate(sizes, 1):
         part = source.upload_part(**name, PartNumber=number, Body=dice.randbytes(size), **checksum)
-        parts.append({field: part[field] for field in ["ETag", *["ChecksumSHA256"] * len(checksum)]} | {"PartNumber": number})
+        parts.append({field: part[field] for field in ["ETag", *["ChecksumSHA256"] * len(checksum)] if field in part} | {"PartNumber": number})
     source.complete_multipart_upload(**name, MultipartUpload={"Parts": parts})
 
 
@@ -162,7 +162,22 @@ def minio():
 
 
 def seaweedfs():
-    whole_store(stores.seaweedfs())
+    source = stores.seaweedfs()
+    whole_store(source)
+
+    # It lists a directory before its longer siblings, and the null version last.
+    source.create_bucket(Bucket="order")
+    set_versioning(source, "order", "Enabled")
+    keys = [f"logs/{number:04}" for number in range(1010)] + ["logs.txt", "logs-old/x", "report", "report-1", "report.pdf"]
+    for key in keys:
+        source.put_object(Bucket="order", Key=key, Body=b"")
+    set_versioning(source, "order", "Suspended")
+    source.put_object(Bucket="order", Key="report", Body=b"newest")
+    for _ in range(2):
+        assert run("order", "--apply", "--delete", "--quick")[0]["deleted"] == 0
+        pages = gateway.get_paginator("list_objects_v2").paginate(Bucket="order")
+        assert [listed["Key"] for page in pages for listed in page["Contents"]] == sorted(keys)
+        assert gateway.get_object(Bucket="order", Key="report")["Body"].read() == b"newest"
 
 
 def findings():
@@ -205,6 +220,15 @@ def findings():
     assert refusal(gateway.head_object, Bucket="odd", Key="leaves") == 404
     assert [gateway.get_object(Bucket="odd", Key=key)["Body"].read() for key in ("mine", "only here")] == [b"ours"] * 2
 
+    # A setting that was made in Gabion stays, a public bucket needs consent each time, and so does another source.
+    tags = [{"Key": "made", "Value": "here"}]
+    gateway.put_bucket_tagging(Bucket="odd", Tagging={"TagSet": tags})
+    run("odd", "--apply", "--allow-public", "--delete", code=8)
+    assert gateway.get_bucket_tagging(Bucket="odd")["TagSet"] == tags
+    for arguments, advice in [(["odd"], "--allow-public"), (["ready", "odd", "--allow-public", "--delete"], "--force")]:
+        process = start_import(*arguments, "--apply")
+        assert advice in process.communicate()[1] and process.returncode == 2
+
 
 class BadSource(http.server.BaseHTTPRequestHandler):
     """Passes requests on to the store, and spoils some. `hook` sees each read of an object first."""
@@ -225,8 +249,9 @@ class BadSource(http.server.BaseHTTPRequestHandler):
         self.wfile.write(body[: len(body) - cut] if self.command == "GET" else b"")
 
     def is_first(self, fault):
-        self.counts[fault, self.command, self.path, self.headers["Range"]] += 1
-        return self.counts[fault, self.command, self.path, self.headers["Range"]] == 1
+        request = (fault, self.command, self.path, fault != "flip" and self.headers["Range"])
+        self.counts[request] += 1
+        return self.counts[request] == 1
 
     def do_GET(self):
         query = dict(urllib.parse.parse_qsl(urllib.parse.urlsplit(self.path).query))

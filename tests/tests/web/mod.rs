@@ -100,8 +100,8 @@ fn two_teams_can_do_exactly_what_their_mounts_allow() {
         for name in [team.to_owned(), format!("web/group:{team}")] {
             operator(&format!("admin key grant {name} /{team} --write --apply"));
             operator(&format!(
-                "admin key grant {name} /public{} --apply",
-                if team == "lab" { " --write" } else { "" }
+                "admin key grant {name} /public --{} --apply",
+                if team == "lab" { "write" } else { "read" }
             ));
         }
         let key = cluster.issue("client", team, &format!("{team}.key"));

@@ -57,7 +57,7 @@ main(async () => {
     "restore of the records": async (link) => {
       await gabion("snapshot", "create", "/.web@before");
       await ann.post("/withdraw", { token: link.slice(3) });
-      await gabion("snapshot", "restore", "/.web@before", "--apply");
+      await gabion("snapshot", "restore", "/.web@before");
     },
     mode: () => gabion("chmod", "600", "/lab/a"),
     grant: () => gabion("admin", "key", "withdraw", "web/group:lab", "/lab", "--apply"),

@@ -72,11 +72,12 @@ main(async () => {
   assert.equal(outcomes.size, 20, [...outcomes].sort().join());
 
   // The history shows nothing that lay in a private directory, even after a public one has taken its name.
-  for (const top of ["trashed", "versioned"]) {
+  for (const top of ["trashed", "renamed", "versioned"]) {
     fs.mkdirSync(`${lab}/lab/${top}/d`, { recursive: true });
     if (top === "versioned") await gabion("versions", "enable", `/lab/${top}`);
     execFileSync("sh", ["-ec", "echo open >shown; chmod 700 d; echo secret >d/hidden"], { cwd: `${lab}/lab/${top}` });
-    for (const path of ["shown", "d/hidden", "d"]) await gabion("rm", "-r", `/lab/${top}/${path}`);
+    for (const path of ["shown", "d/hidden"]) await gabion("rm", `/lab/${top}/${path}`);
+    await gabion(...(top === "renamed" ? ["mv", "/lab/renamed/d", "/lab/renamed/e"] : ["rm", "-r", `/lab/${top}/d`]));
     await gabion("mkdir", `/lab/${top}/d`);
     const history = (await browsers.daemon(`/history/lab/${top}`)).text;
     assert.ok(history.includes("shown") && !history.includes("hidden"), history);
@@ -87,4 +88,13 @@ main(async () => {
       assert.ok([403, 404].includes((await browsers.daemon(`/download/lab/${top}/d/hidden?${query}`)).status), query);
     }
   }
+
+  // A file comes back with the directory that a mount has removed, and suspended versioning loses no replaced file.
+  const { daemon } = browsers;
+  execFileSync("sh", ["-ec", "mkdir -m 777 own own/d suspended; echo mine >own/d/f; chown daemon own/d/f; rm -r own/d"], { cwd: `${lab}/lab` });
+  await daemon.post((await daemon("/history/lab/own")).text.match(/"(\/restore[^"]*)"/)[1]);
+  assert.equal(await gabion("cat", "/lab/own/d/f"), "mine\n");
+  for (const state of ["enable", "suspend"]) await gabion("versions", state, "/lab/suspended");
+  for (const body of ["1", "2"]) await daemon("/upload/lab/suspended/f?length=1&replace", { method: "POST", body });
+  assert.equal((await daemon((await daemon("/history/lab/suspended/f")).text.match(/"(\/download[^"]*trash[^"]*)"/)[1])).text, "1");
 });

@@ -49,7 +49,7 @@ main(async () => {
   await shows("Uploaded 109 files");
   await link("Photos").waitFor();
   assert.equal(JSON.parse(await gabion("stat", "-o", "json", "/lab/Photos/2026/Screen.png")).entries[0].owner, "ann");
-  await shows(/Quota: .* of 2 MiB/);
+  await shows(/Quota: .* of 2.0 MiB/);
   await inspect(page, "folder");
   await button("Close").click();
 

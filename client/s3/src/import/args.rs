@@ -45,9 +45,12 @@ pub(crate) struct Arguments {
     /// Copy the bucket, instead of only describing what would happen
     #[arg(long)]
     pub(super) apply: bool,
-    /// Also delete the imported versions and settings that the source no longer has
+    /// Also delete the imported versions, locks and settings that the source no longer has
     #[arg(long)]
     pub(super) delete: bool,
+    /// Continue although the bucket was imported from another address, or --delete meets an empty source
+    #[arg(long)]
+    pub(super) force: bool,
     /// Compare only the listings, and miss changes of tags, ACLs and locks
     #[arg(long)]
     pub(super) quick: bool,

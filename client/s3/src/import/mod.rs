@@ -8,6 +8,7 @@
 //! | [`source`] | reads the other store |
 //! | [`settings`] | creates the bucket, and copies its settings |
 //! | [`walk`] | pairs the keys of both listings |
+//! | [`missed`] | finds the keys that a faulty listing has skipped |
 //! | [`plan`] | decides what one key needs |
 //! | [`key`], [`version`] | carry that out |
 //! | [`digests`] | compares the bytes with the source's ETag and checksum |
@@ -22,6 +23,7 @@
 mod args;
 mod digests;
 mod key;
+mod missed;
 mod plan;
 mod report;
 mod settings;

@@ -2,11 +2,14 @@
 //!
 //! The settings that restrict access come before the first object. Two must wait until the objects are copied. Versions cannot be
 //! imported while versioning is suspended. Lifecycle rules would add delete markers of their own, so they wait for the final run.
+//!
+//! The bucket records its source, and a checksum of each imported setting. A setting with another checksum was made in Gabion, and stays.
 
 use std::sync::atomic::Ordering;
 
+use gabion_client::terminal::Failure;
 use gabion_client::versions::{VersionChange, Versioning};
-use gabion_client::{AttributeChange, ChangeOptions};
+use gabion_client::{AttributeChange, AttributeFilter, ChangeOptions, Metadata};
 
 use super::report::Finding;
 use super::source::objects::parse_acl;
@@ -14,6 +17,7 @@ use super::{Import, Outcome, Trouble};
 use crate::access::acl::{Acl, Ownership, PUBLIC_READ};
 use crate::access::keys::KeyStore;
 use crate::documents::xml_tree::Element;
+use crate::objects::attributes;
 use crate::operations::{buckets, configuration, versioning};
 use crate::settings::{Kind, NewestKeys, Settings, Stored};
 use crate::store::{self, Store};
@@ -36,7 +40,7 @@ const OTHERS: [(&str, &[&str]); 12] = [
     ("encryption", &["kms", "KMS"]),
     ("intelligent-tiering", &["<Id>"]),
     ("inventory", &["<Id>"]),
-    ("logging", &["<LoggingEnabled>"]),
+    ("logging", &["<TargetBucket>"]),
     ("metrics", &["<Id>"]),
     ("notification", &["<Event>", "<EventBridgeConfiguration"]),
     ("replication", &["<Rule>"]),
@@ -44,6 +48,53 @@ const OTHERS: [(&str, &[&str]); 12] = [
     ("website", &["<IndexDocument>", "<RedirectAllRequestsTo>"]),
     ("uploads", &["<UploadId>"]),
 ];
+
+/// The attribute of a bucket with the URL of its source **[format]**.
+const SOURCE: &str = "s3.import-source";
+
+/// Returns the attribute with the checksum of the imported setting `name` **[format]**.
+fn record_name(name: &str) -> String {
+    format!("s3.import-{name}")
+}
+
+fn checksum(document: Option<&str>) -> String {
+    document.map_or_else(String::new, |document| {
+        format!("{:08x}", crc32fast::hash(document.as_bytes()))
+    })
+}
+
+/// Returns the bucket's directory with the records of earlier imports. Fails if they suggest that this is the wrong source.
+async fn read_records(import: &Import) -> Outcome<Option<Metadata>> {
+    let names = KINDS
+        .iter()
+        .map(|(_, name)| record_name(name))
+        .chain([SOURCE.to_owned()]);
+    let (bucket, options) = (&import.bucket, &import.options);
+    let records = store::optional(
+        bucket
+            .names()
+            .stat(&bucket.path, AttributeFilter::Named(names.collect()))
+            .await,
+    )?;
+    let doubt = match records.as_ref().and_then(|records| records.attribute(SOURCE)) {
+        Some(url) if url != import.source.url.as_bytes() => format!(
+            "the bucket was imported from {}, not from {}",
+            String::from_utf8_lossy(url),
+            import.source.url
+        ),
+        Some(_) if options.delete && import.source.is_empty => {
+            "the source has no objects, so --delete could delete everything".to_owned()
+        }
+        _ => return Ok(records),
+    };
+    match options.force {
+        true => Ok(records),
+        false => Err(Trouble::Fatal(Failure::usage(
+            doubt,
+            "check the source; if it is right, add --force",
+        ))),
+    }
+}
 
 /// What is left to do after the objects are copied.
 #[derive(Default)]
@@ -60,6 +111,10 @@ pub(super) async fn begin(import: &mut Import, store: &Store) -> Outcome<Pending
     let bucket = import.bucket.clone();
     let mut stored = Stored::find(&bucket.client, &bucket.path, &bucket.stamps).await?;
     let before = stored.as_ref().and_then(Stored::versioning);
+    let records = read_records(import).await?;
+    for kind in [Kind::Policy, Kind::Acl] {
+        require_consent(import, kind, stored.as_ref().and_then(|stored| stored.document(kind)))?;
+    }
     let mut pending = Pending {
         suspends: versioning.or(before).is_some_and(|versioning| versioning.is_suspended),
         ..Pending::default()
@@ -68,18 +123,16 @@ pub(super) async fn begin(import: &mut Import, store: &Store) -> Outcome<Pending
         if stored.is_none() {
             buckets::create_directory(&bucket, Vec::new(), Vec::new()).await?;
         }
-        let mut changes = Vec::<AttributeChange>::new();
+        let mut changes: Vec<AttributeChange> = vec![attributes::set(SOURCE, import.source.url.as_str())];
         if versioning.or(before).is_some() && before.is_none_or(|before| before.is_suspended) {
             changes.push(VersionChange::Enable.into());
         }
         let lock = versioning.filter(|wanted| wanted.has_object_lock && before != Some(*wanted));
         changes.extend(lock.map(|wanted| VersionChange::ObjectLock(wanted.default_retention).into()));
-        if !changes.is_empty() {
-            bucket
-                .names()
-                .update(&bucket.path, store::change(None, changes))
-                .await?;
-        }
+        bucket
+            .names()
+            .update(&bucket.path, store::change(None, changes))
+            .await?;
         stored = Some(Stored::read(&bucket).await?);
     }
     import.directory = stored.as_ref().map(Stored::directory);
@@ -87,14 +140,18 @@ pub(super) async fn begin(import: &mut Import, store: &Store) -> Outcome<Pending
     let keys = KeyStore::new(bucket.client.clone(), &store.root)?;
     for (kind, name) in KINDS {
         let old = stored.as_ref().and_then(|stored| stored.document(kind));
-        let copied = copy(import, &keys, (kind, name), old, &mut pending).await;
+        let recorded = records
+            .as_ref()
+            .and_then(|records| records.attribute(&record_name(name)));
+        let is_imported = recorded.unwrap_or_default() == checksum(old).as_bytes();
+        let copied = copy(import, &keys, (kind, name), (old, is_imported), &mut pending).await;
         report(import, name, copied)?;
     }
     for (name, signs) in OTHERS {
         let is_used = |body: bytes::Bytes| {
-            signs
-                .iter()
-                .any(|sign| memchr::memmem::find(&body, sign.as_bytes()).is_some())
+            // MinIO answers with empty elements.
+            let text = String::from_utf8_lossy(&body).replace("<TargetBucket></", "");
+            signs.iter().any(|sign| text.contains(sign))
         };
         let found = match import.source.setting(name).await.map(|body| body.is_some_and(is_used)) {
             Ok(true) if name == "uploads" => {
@@ -111,6 +168,28 @@ pub(super) async fn begin(import: &mut Import, store: &Store) -> Outcome<Pending
         report(import, name, found)?;
     }
     Ok(pending)
+}
+
+/// Fails if the bucket's present `document` of this `kind` would publish the imported objects, unless the user has allowed that.
+fn require_consent(import: &Import, kind: Kind, document: Option<&str>) -> Outcome {
+    let is_public = |document: &str| match kind {
+        Kind::Acl => document == PUBLIC_READ,
+        _ => configuration::check(kind, document.as_bytes(), &import.bucket.name)
+            .is_ok_and(|(_, settings)| settings.is_public()),
+    };
+    if !document.is_some_and(is_public) {
+        return Ok(());
+    }
+    let what = "it already allows access without a key in Gabion";
+    if !import.options.allow_public {
+        let help = "add --allow-public, or remove its public policy or ACL";
+        return Err(Trouble::Fatal(Failure::usage(
+            format!("cannot import into the bucket: {what}"),
+            help,
+        )));
+    }
+    import.report.add(Finding::Public, "the bucket", what);
+    Ok(())
 }
 
 fn subject(name: &str) -> String {
@@ -155,12 +234,12 @@ async fn read_versioning(import: &Import) -> Outcome<Option<Versioning>> {
     Ok(Some(versioning))
 }
 
-/// Copies one setting. `old` is the document that the bucket has in the cluster.
+/// Copies one setting. `old` is the document that the bucket has in the cluster, which may be the one that was imported.
 async fn copy(
     import: &Import,
     keys: &KeyStore,
     (kind, name): (Kind, &str),
-    old: Option<&str>,
+    (old, is_imported): (Option<&str>, bool),
     pending: &mut Pending,
 ) -> Outcome {
     let new = match (kind, import.source.setting(name).await?) {
@@ -175,17 +254,22 @@ async fn copy(
         (_, Some(body)) => Some(configuration::check(kind, &body, &import.bucket.name)?),
     };
     let Some((document, settings)) = new else {
-        match old {
-            Some(_) if import.options.delete => put(import, kind, None, NewestKeys::default()).await?,
-            Some(_) => import.report.add(
-                Finding::Gone,
-                &subject(name),
-                "the source does not have it, and --delete would remove it",
-            ),
-            None => {}
+        if old.is_some() && is_imported {
+            let text = match import.options.delete {
+                true => put(import, (kind, name), None, NewestKeys::default())
+                    .await
+                    .map(|()| "the source no longer has it, so it is removed")?,
+                false => "the source no longer has it, and --delete would remove it",
+            };
+            import.report.add(Finding::Gone, &subject(name), text);
         }
         return Ok(());
     };
+    if !is_imported && old != Some(&document) {
+        return Err(Trouble::Refused(
+            "it was changed in Gabion, and stays as it is there".to_owned(),
+        ));
+    }
     if settings.is_public() {
         let what = "it allows access without a key";
         if !import.options.allow_public {
@@ -207,7 +291,7 @@ async fn copy(
         _ => {
             put(
                 import,
-                kind,
+                (kind, name),
                 Some(&document),
                 configuration::newest_keys(&settings, keys).await?,
             )
@@ -217,9 +301,13 @@ async fn copy(
     Ok(())
 }
 
-async fn put(import: &Import, kind: Kind, document: Option<&str>, newest: NewestKeys) -> Outcome {
+async fn put(import: &Import, (kind, name): (Kind, &str), document: Option<&str>, newest: NewestKeys) -> Outcome {
     if import.options.apply {
-        let change = Stored::read(&import.bucket).await?.change(kind, document, newest);
+        let mut change = Stored::read(&import.bucket).await?.change(kind, document, newest);
+        change
+            .attributes
+            .changes
+            .push(attributes::set(record_name(name), checksum(document)));
         import.bucket.names().update(&import.bucket.path, change).await?;
     }
     Ok(())
@@ -238,7 +326,13 @@ pub(super) async fn finish(import: &Import, pending: Pending) -> Outcome {
             .await?;
     }
     if let Some(document) = &pending.lifecycle {
-        put(import, Kind::Lifecycle, Some(document), NewestKeys::default()).await?;
+        put(
+            import,
+            (Kind::Lifecycle, "lifecycle"),
+            Some(document),
+            NewestKeys::default(),
+        )
+        .await?;
     }
     configuration::wait_for_gateways().await;
     Ok(())

@@ -368,7 +368,22 @@ pub(super) async fn refresh(import: &Import, object: &Object, listed: &Listed, c
     }
     let [retention, stored] =
         [lock, Lock::of(copy)].map(|lock| lock.retention.filter(|retention| retention.until_ms > wall_ms()));
-    if retention != stored {
+    let shortens = stored.is_some_and(|stored| retention.is_none_or(|wanted| wanted.until_ms < stored.until_ms));
+    let releases = version.has_legal_hold && !lock.has_legal_hold;
+    let deletes = import.options.delete;
+    if shortens || releases {
+        let consequence = if deletes {
+            "so it is lifted here too"
+        } else {
+            "and --delete would lift it here too"
+        };
+        let text = format!(
+            "the source does not have the lock of the version {}, {consequence}",
+            listed.id
+        );
+        import.report.add(Finding::Gone, &object.key, &text);
+    }
+    if retention != stored && (deletes || !shortens) {
         changes.push(
             VersionChange::Retention {
                 retention,
@@ -377,7 +392,7 @@ pub(super) async fn refresh(import: &Import, object: &Object, listed: &Listed, c
             .into(),
         );
     }
-    if lock.has_legal_hold != version.has_legal_hold {
+    if lock.has_legal_hold != version.has_legal_hold && (deletes || !releases) {
         changes.push(VersionChange::LegalHold(lock.has_legal_hold).into());
     }
     let (names, is_changed) = (object.bucket.names(), !changes.is_empty());

@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::key::{self, STORED_ATTRIBUTES};
+use super::missed::Difference;
 use super::report::Finding;
 use super::source::listing::VERSIONS_MAX;
 use super::{Import, Outcome, Trouble};
@@ -44,8 +45,16 @@ pub(super) async fn all_keys(import: &Arc<Import>) -> Outcome {
         versions: 0,
     };
     let (mut highest, mut above) = (String::new(), Vec::<(String, bool)>::new());
+    let (mut difference, mut page_count) = (Difference::new(), 0);
     while let Some(page) = pages.recv().await {
+        page_count += 1;
         for (key, history) in page {
+            if history
+                .as_ref()
+                .is_none_or(|history| history.last().is_some_and(|newest| newest.content.is_some()))
+            {
+                difference.toggle(&key);
+            }
             import.report.count(|totals| totals.keys += 1);
             let mut copies = None;
             if key > highest {
@@ -94,6 +103,43 @@ pub(super) async fn all_keys(import: &Arc<Import>) -> Outcome {
     reader.await.map_err(|error| Trouble::Fatal(Failure::defect(error)))??;
     while let Some((key, versions)) = stored.next_until(None).await? {
         jobs.check_gone(key, &versions).await?;
+    }
+    jobs.wait_until(|jobs| jobs.running.is_empty()).await?;
+    if page_count > 1 {
+        missed_keys(&mut jobs, difference).await?;
+    }
+    Ok(())
+}
+
+/// Imports the current objects that the listing of versions has skipped. `difference` has those that it has returned.
+async fn missed_keys(jobs: &mut Jobs<'_>, mut difference: Difference) -> Outcome {
+    let import = jobs.import;
+    let (Some(mut first), Some(mut second)) = (import.source.second_listing(), import.source.second_listing()) else {
+        return Ok(());
+    };
+    if import.source.skips_keys() {
+        let text = "this store can skip keys when it lists versions; all current objects are found, but the history of a deleted one may be missed";
+        import.report.add(Finding::Note, "the bucket", text);
+    }
+    while let Some(page) = first.next().await? {
+        page.iter().for_each(|(key, _)| difference.toggle(key));
+    }
+    if difference.is_empty() {
+        return Ok(());
+    }
+    while let Some(page) = second.next().await? {
+        for (key, _) in page.into_iter().filter(|(key, _)| difference.may_contain(key)) {
+            match import.source.history(&key).await?.filter(|history| !history.is_empty()) {
+                Some(history) => {
+                    import.report.count(|totals| totals.keys += 1);
+                    jobs.start(history.len(), key::import(Arc::clone(import), key, history, None))
+                        .await?;
+                }
+                None => import
+                    .report
+                    .add(Finding::Omitted, &key, "the source does not list its versions"),
+            }
+        }
     }
     jobs.wait_until(|jobs| jobs.running.is_empty()).await
 }

@@ -17,6 +17,7 @@ use super::{exact, fetch, send};
 use crate::local::blocking::on_disk_thread;
 use crate::procedures::Outcome;
 use crate::procedures::control::{Meter, Phase};
+use crate::procedures::tree::details::InodeId;
 use crate::procedures::tree::jobs::Jobs;
 use crate::procedures::tree::listing::Node;
 use crate::procedures::tree::place::{Place, Route};
@@ -253,14 +254,28 @@ async fn transfer(
         return Err(Error::refused(ErrorCode::NotDirectory, message, help));
     }
     let bar = progress.file(remote.as_str(), step.bytes().unwrap_or_default());
-    let task = tokio::spawn(copy(Arc::clone(context), local, remote, bar));
+    let listed = step.node.details.as_ref().map(|details| details.inode);
+    let task = tokio::spawn(copy(Arc::clone(context), (local, listed), remote, bar));
     task.await.map_err(Error::defect)?
 }
 
-async fn copy(context: Arc<Context>, local: PathBuf, remote: FsPath, bar: Meter) -> Result<TransferredFile, Error> {
+async fn copy(
+    context: Arc<Context>,
+    (local, listed): (PathBuf, Option<InodeId>),
+    remote: FsPath,
+    bar: Meter,
+) -> Result<TransferredFile, Error> {
     let is_upload = matches!(context.named, Place::Cluster(_));
     let (entry, kept_bytes) = match is_upload {
-        true => Box::pin(send::send(&context, &local, &context.remote_root.locate(&remote)?, bar)).await?,
+        true => {
+            Box::pin(send::send(
+                &context,
+                (&local, listed),
+                &context.remote_root.locate(&remote)?,
+                bar,
+            ))
+            .await?
+        }
         false => Box::pin(fetch::fetch(&context, &remote, &local, bar)).await?,
     };
     let degraded_replicas = match entry.degraded && is_upload {

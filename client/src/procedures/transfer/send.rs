@@ -1,6 +1,7 @@
 //! Uploads one file atomically, and resumes an earlier upload on request.
 
 use std::fs::{File, Metadata};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use crate::local::acls;
 use crate::local::blocking::on_disk_thread;
 use crate::procedures::compare::file_diff::is_same;
 use crate::procedures::control::Meter;
+use crate::procedures::tree::details::InodeId;
 use crate::procedures::tree::local;
 use crate::procedures::tree::lookup::find_or_nothing;
 use crate::{CreateOptions, Entry, Error, ErrorCode, FsPath};
@@ -25,9 +27,16 @@ const COUNT_WAIT: Duration = Duration::from_secs(2);
 
 /// Stores the local file or pipe `source` as `target`. Returns its entry, and how many of its bytes were stored already.
 ///
+/// If its inode was `listed`, no other file is read. Otherwise a user could swap in a symlink, and get a copy of what only root can read.
+///
 /// # Errors
 /// [`Error`] if the file cannot be read or stored, has changed meanwhile, or if the user has stopped the command.
-pub(super) async fn send(context: &Context, source: &Path, target: &FsPath, bar: Meter) -> Result<(Entry, u64), Error> {
+pub(super) async fn send(
+    context: &Context,
+    (source, listed): (&Path, Option<InodeId>),
+    target: &FsPath,
+    bar: Meter,
+) -> Result<(Entry, u64), Error> {
     let (client, options) = (&context.client, &context.options);
     let mut create = CreateOptions {
         replicas: options.replicas,
@@ -40,7 +49,20 @@ pub(super) async fn send(context: &Context, source: &Path, target: &FsPath, bar:
     let (path, from_stdin) = (source.to_owned(), options.is_stdin(source));
     // On a thread that may block, because a disk that does not answer must not delay the other uploads.
     let (has_false_size, mode, file, before) = on_disk_thread(move || {
+        let require_listed = |found: Option<&Metadata>| match listed == found.map(|found| (found.dev(), found.ino())) {
+            true => Ok(()),
+            false => Err(Error::refused(
+                ErrorCode::Conflict,
+                format!("cannot read {}: another file has taken its place", path.display()),
+                "run the command again",
+            )),
+        };
+        // Opening a FIFO would wait for a writer.
+        if let Some(Ok(found)) = listed.map(|_| path.symlink_metadata()) {
+            require_listed(Some(&found))?;
+        }
         let (file, before) = open(&path, from_stdin)?;
+        require_listed(listed.and(before.as_ref()))?;
         let is_false = |found: &Metadata| found.is_file() && local::has_false_size(&file, found);
         let regular = before.as_ref().filter(|found| found.is_file());
         let mode = regular.map_or(FILE_MODE, |found| acls::narrowed_mode(&file, local::mode_of(found)));

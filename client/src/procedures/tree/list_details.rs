@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use gabion_protocol::limits::LIST_PAGE_MAX;
+use gabion_protocol::limits::{LIST_PAGE_MAX, SNAPSHOT_DIRECTORY};
 use gabion_protocol::messages::master::Computed;
 
 use super::details::Details;
@@ -92,6 +92,13 @@ impl DetailedListing {
         is_source: bool,
     ) -> Result<Self, Error> {
         let (mut all, (root, _)) = (Self::default(), client.resolve(root).await?);
+        // All snapshots of a file have its inode number, so they would look like hard links.
+        if root.name() == Some(SNAPSHOT_DIRECTORY) {
+            return Err(Error::usage(
+                format!("cannot make an exact copy of all snapshots in {root}"),
+                "name one of them",
+            ));
+        }
         // A user who cannot read all local attributes must not remove them from the cluster.
         let namespaces = if is_source {
             Namespaces::All

@@ -20,6 +20,8 @@ use crate::problem::{Problem, Result, if_present};
 
 /// The most entries of an archive. Its index is held in memory until the end.
 const ENTRIES_MAX: u64 = 100_000;
+/// The most bytes of all their paths.
+const NAMES_BYTES_MAX: usize = 16 << 20;
 /// Files up to this length are read ahead whole, this many at a time.
 const SMALL_BYTES: u64 = 256 << 10;
 const AT_ONCE: usize = 16;
@@ -154,7 +156,7 @@ impl Files {
             omissions: String::new(),
         };
         archive.zip.add_directory(&top.name, top_options)?;
-        let (mut waiting, mut entries) = (vec![top], 0);
+        let (mut waiting, mut entries, mut names_bytes) = (vec![top], 0, 0);
         while let Some(Directory {
             handle: (base, path),
             name,
@@ -170,9 +172,17 @@ impl Files {
                 continue;
             };
             entries += page.entries.len() as u64;
-            if entries > ENTRIES_MAX {
-                return Err(io::Error::other("the folder has too many entries"));
+            names_bytes += page
+                .entries
+                .iter()
+                .map(|found| name.len() + found.entry.name.len())
+                .sum::<usize>();
+            if entries > ENTRIES_MAX || names_bytes > NAMES_BYTES_MAX {
+                return Err(io::Error::other(
+                    "the folder has too many entries, or their paths are too long",
+                ));
             }
+            archive.send().await?;
             if let Some(last) = page.entries.last().filter(|_| page.more) {
                 waiting.push(Directory {
                     handle: (base, path.clone()),

@@ -2,7 +2,7 @@
 
 use gabion_client::objects::edit_together;
 use gabion_client::{AttributeChange, ChangeOptions, DirOptions, FsPath, Metadata, Precondition};
-use gabion_protocol::limits::LIST_PAGE_MAX;
+use gabion_protocol::limits::{COPY_EXTENTS_MAX, LIST_PAGE_MAX};
 use gabion_protocol::messages::master::EditAction;
 use gabion_protocol::permissions::{Permissions, READ, SEARCH, WRITE};
 use hyper::StatusCode;
@@ -86,6 +86,10 @@ impl Files {
         let ((parent, name), entry) = (self.require_removable(&found)?, found.entry()?);
         if entry.entry.is_directory() {
             self.require_all_removable(path, entry).await?;
+            // That check can take seconds, and a tree is removed by its path.
+            if self.find(path).await?.entry()?.entry.ino != entry.entry.ino {
+                return Err(Problem::changed(path));
+            }
             self.client.move_all_to_trash(path).await?;
         } else {
             self.at(parent.entry.ino)
@@ -136,10 +140,20 @@ impl Files {
     /// The trash takes a copy when one of several names is removed. All three steps are one command, so the file never disappears.
     pub(super) async fn keep_in_trash(&self, found: &Found) -> Result<()> {
         let (Ok(entry), Some((directory, _)), false) =
-            (found.entry(), found.path.parent_and_name(), found.is_versioned())
+            (found.entry(), found.path.parent_and_name(), found.becomes_version())
         else {
             return Ok(());
         };
+        let cannot_keep = |why: &str| {
+            let message = format!(
+                "{} cannot be kept in the history, because {why}. Delete it first.",
+                found.path
+            );
+            Problem::new(StatusCode::INSUFFICIENT_STORAGE, message)
+        };
+        if self.client.locate(&found.path).await?.1.len() > COPY_EXTENTS_MAX {
+            return Err(cannot_keep("it has too many pieces"));
+        }
         let (file, aside) = (entry.entry.ino, directory.join(&random_token())?);
         let back = EditAction::Rename {
             from_base: gabion_client::Ino::ROOT,
@@ -151,7 +165,10 @@ impl Files {
             (&found.path, EditAction::MoveToTrash, Precondition::Inode(file).into()),
             (&found.path, back, ChangeOptions::default()),
         ];
-        Ok(edit_together(&self.client, edits).await?)
+        match edit_together(&self.client, edits).await {
+            Err(error) if error.is_out_of_space() => Err(cannot_keep("the quota is nearly full")),
+            kept => Ok(kept?),
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use gabion_client::versions::{ListedVersion, VersionId, version_position};
-use gabion_client::{Entry, FsPath, Ino, KeptIn, KeyQuery, Metadata, SnapshotInfo, snapshot_path};
+use gabion_client::{Entry, FsPath, Ino, KeyQuery, Metadata, SnapshotInfo, snapshot_path};
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::permissions::{READ, SEARCH};
 
@@ -215,11 +215,13 @@ impl Files {
             } else {
                 VersionId::Null
             };
-            let (found, (_, version)) = (
+            let (below, (_, version)) = (
                 self.find_listed(found, &event.path).await?,
                 self.at(Ino::ROOT).find_version(&event.path, Some(id), filter()).await?,
             );
-            self.require_version(&found, &version).await.map(|()| event)
+            self.require_version(&below, &version, Some(&found.path))
+                .await
+                .map(|()| event)
         };
         history.add(events, check).await
     }
@@ -239,10 +241,10 @@ impl Files {
             entry: removed.entry,
         });
         let check = |event: Event| async move {
-            let found = self.find_listed(found, &event.path).await?;
-            self.require_past(&found, KeptIn::Trash, event.time_ms, READ | SEARCH)
-                .await
-                .map(|()| event)
+            if let Source::Trash(ino) = event.source {
+                self.trashed(&self.find_listed(found, &event.path).await?, ino).await?;
+            }
+            Ok(event)
         };
         history.add(events.collect(), check).await
     }

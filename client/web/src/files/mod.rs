@@ -14,6 +14,7 @@ pub(crate) mod upload;
 
 use std::sync::Arc;
 
+use gabion_client::versions::VersionId;
 use gabion_client::{At, AttributeChange, AttributeFilter, ChangeOptions, Client, FsPath, Ino, Metadata};
 use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
 use gabion_protocol::messages::master::{Computed, VERSIONS_DIRECTORY};
@@ -120,6 +121,19 @@ impl Found {
     fn is_versioned(&self) -> bool {
         self.chain.iter().any(|above| above.versioning().is_some())
     }
+
+    /// Whether the masters keep the file as an old version when it is replaced.
+    fn becomes_version(&self) -> bool {
+        let is_null = self
+            .entry()
+            .ok()
+            .and_then(Metadata::version_info)
+            .is_none_or(|info| info.id() == VersionId::Null);
+        self.chain
+            .iter()
+            .find_map(Metadata::versioning)
+            .is_some_and(|settings| !(settings.is_suspended && is_null))
+    }
 }
 
 /// Returns the filter for all that the checks and the pages need.
@@ -140,9 +154,10 @@ pub(crate) fn is_regular(found: &Metadata) -> bool {
 }
 
 impl Files {
+    /// `client` must follow no symlinks.
     pub(crate) fn new(client: &Client, user: Option<User>, transfers: Transfers) -> Self {
         Self {
-            client: client.without_symlinks(),
+            client: client.clone(),
             user: user.map(Arc::new),
             transfers,
         }

@@ -4,7 +4,8 @@
 //! was, can still reach that place, and can read the file that is there now.
 
 use gabion_client::versions::{VersionId, existed_since_ms};
-use gabion_client::{FileReader, FsPath, Ino, KeptIn, Metadata, TrashEntry, TrashRef};
+use gabion_client::{AttributeFilter, FileReader, FsPath, Ino, KeptIn, Metadata, TrashEntry, TrashRef};
+use gabion_protocol::messages::master::Computed;
 use gabion_protocol::permissions::{READ, SEARCH};
 
 use super::{Files, Found, beginning, filter, is_regular};
@@ -28,7 +29,7 @@ impl Files {
             }
             Source::Version(id) => {
                 let (reader, version) = Box::pin(self.at(Ino::ROOT).open_version(&found.path, id, filter())).await?;
-                self.require_version(found, &version).await?;
+                self.require_version(found, &version, None).await?;
                 (reader, version)
             }
             Source::Trash(ino) => {
@@ -46,34 +47,70 @@ impl Files {
         }
     }
 
-    /// Fails unless the person may read the old `version` of the file at `found`.
-    pub(super) async fn require_version(&self, found: &Found, version: &Metadata) -> Result<()> {
+    /// Fails unless the person may read the old `version` of the file at `found`. If its name is shown below the directory `listed`,
+    /// they must also have been allowed to list the directories in between.
+    pub(super) async fn require_version(
+        &self,
+        found: &Found,
+        version: &Metadata,
+        listed: Option<&FsPath>,
+    ) -> Result<()> {
         if version.version_info().is_none_or(|info| info.is_marker) {
             return Err(Problem::not_found(&found.path));
         }
         self.require((&found.path, version), READ, "read this version")?;
-        self.require_past(found, KeptIn::Versions, existed_since_ms(version), SEARCH)
+        self.require_present_readable(found)?;
+        self.require_former(found, (KeptIn::Versions, existed_since_ms(version)), listed)
             .await
     }
 
     /// Returns the entry `ino` of the trash, if it was removed from the path of `found` and the person could see it there.
+    ///
+    /// The trash remembers only the path, and another directory can take that by a rename. So unless the entry's own directory is
+    /// still there, only its owner gets it.
     pub(super) async fn trashed(&self, found: &Found, ino: Ino) -> Result<TrashEntry> {
         let removed = self.client.trash_entry(&TrashRef::Ino(ino)).await?;
-        if removed.path != found.path {
+        let (true, Some((above, _))) = (removed.path == found.path, found.path.parent_and_name()) else {
             return Err(Problem::not_found(&found.path));
+        };
+        let Some(user) = &self.user else { return Ok(removed) };
+        self.require_present_readable(found)?;
+        if let Ok((parent, _)) = found.parent() {
+            let revisions = AttributeFilter::computed::<&str>(&[Computed::PathRevisions], []);
+            let named = self.at(Ino::ROOT).stat(&above, revisions).await?;
+            let has_stayed = named
+                .path_revisions()
+                .into_iter()
+                .all(|arrival| arrival <= removed.id.removed);
+            if has_stayed && named.entry.ino == parent.entry.ino {
+                return self
+                    .require((&above, parent), READ | SEARCH, "see what it held")
+                    .map(|()| removed);
+            }
         }
-        self.require_past(found, KeptIn::Trash, removed.removed_ms, READ | SEARCH)
-            .await?;
-        Ok(removed)
+        let owner = self.at(ino).stat(&FsPath::root(), filter()).await?.attributes.owner;
+        if !user.account.names.contains(&owner) {
+            return Err(Problem::denied("see what it held", &above));
+        }
+        self.require_former(found, (KeptIn::Trash, removed.removed_ms), None)
+            .await
+            .map(|()| removed)
     }
 
-    /// Fails unless the directories above `found` let the person pass at the time `at_ms`, and its parent allowed `wanted`.
-    pub(super) async fn require_past(&self, found: &Found, kept_in: KeptIn, at_ms: i64, wanted: u32) -> Result<()> {
+    fn require_present_readable(&self, found: &Found) -> Result<()> {
+        let present = found.entry().ok().filter(|present| present.entry.is_file());
+        present.map_or(Ok(()), |present| self.require((&found.path, present), READ, "read it"))
+    }
+
+    /// Fails unless the directories above `found` let the person pass at the time `at_ms`, and list those from `listed` down.
+    async fn require_former(
+        &self,
+        found: &Found,
+        (kept_in, at_ms): (KeptIn, i64),
+        listed: Option<&FsPath>,
+    ) -> Result<()> {
         if self.user.is_none() {
             return Ok(());
-        }
-        if let Some(present) = found.entry().ok().filter(|present| present.entry.is_file()) {
-            self.require((&found.path, present), READ, "read it")?;
         }
         let (depth, rights) = (found.path.names().count(), self.client.rights().await?.rights);
         for above in (1..depth).map(|depth| beginning(&found.path, depth)) {
@@ -82,8 +119,8 @@ impl Files {
                 continue;
             }
             let former = self.client.former_directory(&above, kept_in, at_ms).await?;
-            let wanted = if above.names().count() + 1 == depth {
-                wanted
+            let wanted = if listed.is_some_and(|top| top.holds(&above)) {
+                READ | SEARCH
             } else {
                 SEARCH
             };

@@ -45,7 +45,7 @@ impl Files {
                     .at(Ino::ROOT)
                     .find_version(path, Some(id), AttributeFilter::all_with_versions())
                     .await?;
-                self.require_version(&target, &state).await?;
+                self.require_version(&target, &state, None).await?;
                 if target.parent().is_err() {
                     self.require_recreatable(&target)?;
                     let above = beginning(path, path.names().count() - 1);
@@ -128,6 +128,11 @@ impl Files {
     async fn restore_from_trash(&self, target: &Found, ino: Ino) -> Result<FsPath> {
         let removed = self.trashed(target, ino).await?;
         self.require_recreatable(target)?;
+        if let (Err(_), Some((above, _))) = (target.parent(), target.path.parent_and_name()) {
+            self.client
+                .recreate_directories(&above, KeptIn::Trash, removed.removed_ms)
+                .await?;
+        }
         let to = match target.entry() {
             Ok(present) if present.entry.is_file() && removed.entry.is_file() => {
                 self.require(

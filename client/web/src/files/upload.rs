@@ -124,11 +124,7 @@ impl Files {
             Ok(_) => self.replacement(&target)?,
             Err(_) => self.as_owner(self.replacement(&target)?),
         };
-        match self.keep_in_trash(&target).await {
-            // The person has agreed to replace the file, and a nearly full quota must not prevent that.
-            Err(problem) if problem.status == StatusCode::INSUFFICIENT_STORAGE => {}
-            kept => kept?,
-        }
+        self.keep_in_trash(&target).await?;
         Box::pin(writer.finish_with(change)).await?;
         Ok(response::json(StatusCode::CREATED, &json!({})))
     }

@@ -11,7 +11,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -51,14 +51,14 @@ pub(crate) async fn run<T>(
         let _ = rustix::net::sockopt::set_tcp_user_timeout(&socket, SILENCE_MAX.as_millis() as u32);
         let (console, stopping, tls) = (Arc::clone(&console), stopping.clone(), tls.clone());
         tasks.spawn(async move {
+            let place = place.ok().map(Arc::new);
             match tls {
-                None => Box::pin(serve(&console, socket, &stopping)).await,
+                None => Box::pin(serve((&console, place), socket, &stopping)).await,
                 Some(tls) => match Box::pin(tls.accept(socket, HEADERS_TIME_MAX)).await {
-                    Ok(stream) => Box::pin(serve(&console, stream, &stopping)).await,
+                    Ok(stream) => Box::pin(serve((&console, place), stream, &stopping)).await,
                     Err(error) => tracing::debug!(%error, "TLS handshake failed"),
                 },
             }
-            drop(place);
         });
     };
     stopping.cancel();
@@ -67,14 +67,19 @@ pub(crate) async fn run<T>(
     stopped
 }
 
-async fn serve(console: &Arc<Console>, socket: impl AsyncRead + AsyncWrite + Unpin, stopping: &CancellationToken) {
+/// Serves one connection. Its `place` stays taken until its last change has ended.
+async fn serve(
+    (console, place): (&Arc<Console>, Option<Arc<OwnedSemaphorePermit>>),
+    socket: impl AsyncRead + AsyncWrite + Unpin,
+    stopping: &CancellationToken,
+) {
     let service = service_fn(|request| {
         let (console, changes) = (Arc::clone(console), !hyper::Request::method(&request).is_safe());
-        let response = Box::pin(routes::respond(console, request));
+        let (response, place) = (Box::pin(routes::respond(console, request)), place.clone());
         // A change of several steps must not end halfway because the browser has left.
         async move {
             if changes {
-                tokio::spawn(response).await
+                tokio::spawn(async move { (response.await, place).0 }).await
             } else {
                 Ok(response.await)
             }

@@ -6,6 +6,9 @@
 pub(crate) mod people;
 pub(crate) mod provider;
 
+use std::sync::LazyLock;
+
+use gabion_client::ErrorCode;
 use gabion_protocol::process::wall_ms;
 use hyper::StatusCode;
 use parking_lot::Mutex;
@@ -23,11 +26,15 @@ use provider::{Attempt, Confirmed, Provider};
 
 pub(crate) const CALLBACK: &str = "/callback";
 const SESSIONS: &str = "sessions";
+const PEOPLE: &str = "people";
 const SESSION_MS: i64 = 12 * 3_600_000;
 /// How long a person has to sign in at the provider.
 const ATTEMPT_MS: i64 = 15 * 60_000;
 /// The longest address that a person returns to after signing in. It travels in a cookie.
 const RETURN_BYTES_MAX: usize = 2000;
+
+/// Seals the cookie of the one-time address. Browsers send that to every port of this machine, so it must end with this process.
+static THIS_RUN: LazyLock<String> = LazyLock::new(random_token);
 
 /// How people get in.
 pub(crate) enum Method {
@@ -68,7 +75,7 @@ impl Console {
             Method::Code(_) => {
                 let proof = request
                     .cookie(&self.cookie_name("key"))
-                    .and_then(|cookie| self.records.open::<()>("key", cookie.as_bytes()));
+                    .and_then(|cookie| self.records.open::<()>(&THIS_RUN, cookie.as_bytes()));
                 return Ok(proof.map(|()| self.people.key_holder()));
             }
         };
@@ -104,7 +111,7 @@ impl Console {
                 .await?
                 .filter(|session| !provider.is_due(session.checked_ms)));
         };
-        self.people.admit(&confirmed.person).await?;
+        self.admit(&confirmed.person).await?;
         let session = Session {
             confirmed,
             checked_ms: wall_ms(),
@@ -114,6 +121,25 @@ impl Console {
             .put((SESSIONS, token), session.until_ms, &session, true)
             .await?;
         Ok(Some(session))
+    }
+
+    /// Records the groups of `person` for as long as they can have links, and tells the masters.
+    async fn admit(&self, person: &Person) -> Result<()> {
+        let until_ms = wall_ms() + SESSION_MS + crate::links::DAYS_MAX * 86_400_000;
+        self.people.admit(person).await?;
+        let record = (PEOPLE, person.name.as_str());
+        match self.records.put(record, until_ms, person, false).await {
+            Err(error) if matches!(error.code(), ErrorCode::Exists | ErrorCode::PreconditionFailed) => {
+                self.records.put(record, until_ms, person, true).await?
+            }
+            created => created?,
+        }
+        Ok(())
+    }
+
+    /// Returns the person called `name` as the provider has last described them.
+    pub(crate) async fn last_known(&self, name: &str) -> Result<Option<Person>> {
+        Ok(self.records.get(PEOPLE, name).await?)
     }
 
     /// Answers a request of somebody who is not signed in.
@@ -165,7 +191,7 @@ impl Console {
             return Err(signed_out(&format!("The provider has refused the sign-in: {error}")));
         }
         let confirmed = provider.finish(&attempt, request.required("code")?).await?;
-        self.people.admit(&confirmed.person).await?;
+        self.admit(&confirmed.person).await?;
         let Person { name, groups } = &confirmed.person;
         tracing::info!(person = name, subject = confirmed.subject, ?groups, "signed in");
         let (token, checked_ms) = (random_token(), wall_ms());
@@ -191,7 +217,7 @@ impl Console {
             self.set_cookie(
                 &mut response,
                 "key",
-                &self.records.seal("key", wall_ms() + SESSION_MS, &()),
+                &self.records.seal(&THIS_RUN, wall_ms() + SESSION_MS, &()),
                 SESSION_MS,
             );
         } else if self.authenticate(request).await?.is_none() {
@@ -208,6 +234,7 @@ impl Console {
         }
         let mut response = response::redirect("/signed-out");
         self.set_cookie(&mut response, "session", "", 0);
+        self.set_cookie(&mut response, "key", "", 0);
         Ok(response)
     }
 }

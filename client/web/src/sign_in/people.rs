@@ -53,7 +53,7 @@ impl People {
     pub(crate) async fn connect(mut config: Config, transfers: usize) -> Result<Self, Error> {
         (config.memory_bytes_max, config.disk_cache) = (CLIENT_BYTES, None);
         let (client, all) = (
-            Client::connect(config.clone()).await?,
+            Client::connect(config.clone()).await?.without_symlinks(),
             Arc::new(Semaphore::new(transfers)),
         );
         Ok(Self {
@@ -121,7 +121,7 @@ impl People {
                 let mut config = self.config.clone();
                 config.key = self.console.client.sign_in(&person.name, None).await?;
                 let (client, transfers) = (
-                    Box::pin(Client::connect(config)).await?,
+                    Box::pin(Client::connect(config)).await?.without_symlinks(),
                     Transfers::new(&self.transfers.0, self.transfers.1),
                 );
                 self.connected

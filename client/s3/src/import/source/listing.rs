@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use percent_encoding::percent_decode_str;
 
-use super::{Call, Source};
+use super::{Call, Product, Source};
 use crate::documents::xml_tree::Element;
 use crate::import::plan::{Listed, NULL};
 use crate::import::{Outcome, Trouble};
@@ -27,6 +27,7 @@ pub(in crate::import) struct Listing<'a> {
     source: &'a Source,
     prefix: &'a str,
     page_length: usize,
+    with_versions: bool,
     /// The parameters that ask for the next page; `None` after the last one.
     next: Option<Vec<(&'static str, String)>>,
     /// The keys that have been listed and not yet returned. The versions of one may continue on the next page.
@@ -38,11 +39,25 @@ impl Source {
         self.listing_of("", PAGE_LENGTH)
     }
 
+    /// Returns a listing of the current objects, if the listing of versions may have missed some of them.
+    pub(in crate::import) fn second_listing(&self) -> Option<Listing<'_>> {
+        (self.is_versioned && !self.product.is_exact()).then(|| Listing {
+            with_versions: false,
+            ..self.listing()
+        })
+    }
+
+    /// Whether the listing of versions is known to skip keys where a page ends.
+    pub(in crate::import) fn skips_keys(&self) -> bool {
+        self.is_versioned && self.product == Product::SeaweedFs
+    }
+
     fn listing_of<'a>(&'a self, prefix: &'a str, page_length: usize) -> Listing<'a> {
         Listing {
             source: self,
             prefix,
             page_length,
+            with_versions: self.is_versioned,
             next: Some(Vec::new()),
             pending: BTreeMap::new(),
         }
@@ -50,7 +65,8 @@ impl Source {
 
     /// Returns the versions that `key` has now.
     pub(in crate::import) async fn history(&self, key: &str) -> Outcome<History> {
-        self.in_order(key, self.entries_of(key, 100).await?).await
+        let page_length = if self.product.is_exact() { 100 } else { PAGE_LENGTH };
+        self.in_order(key, self.entries_of(key, page_length).await?).await
     }
 
     async fn entries_of(&self, key: &str, page_length: usize) -> Outcome<Vec<Entry>> {
@@ -58,37 +74,59 @@ impl Source {
         while let Some(page) = listing.page().await? {
             let has_others = page.iter().any(|entry| entry.key != key);
             own.extend(page.into_iter().filter(|entry| entry.key == key));
-            if has_others || own.len() > VERSIONS_MAX {
+            // Some stores list longer keys first.
+            if has_others && (self.product.is_exact() || !own.is_empty()) || own.len() > VERSIONS_MAX {
                 break;
             }
         }
         Ok(own)
     }
 
-    /// Orders the `entries` of `key`. Some stores list the delete markers of a page after all its versions, so they are merged by
-    /// their times. Where those are equal, pages of one entry show the order.
-    async fn in_order(&self, key: &str, entries: Vec<Entry>) -> Outcome<History> {
+    /// Orders the `entries` of `key`.
+    async fn in_order(&self, key: &str, mut entries: Vec<Entry>) -> Outcome<History> {
         if entries.len() > VERSIONS_MAX {
             return Ok(None);
         }
-        let (markers, versions): (Vec<_>, Vec<_>) =
-            entries.into_iter().partition(|entry| entry.listed.content.is_none());
-        let (mut markers, mut versions) = (markers.into_iter().peekable(), versions.into_iter().peekable());
-        let (mut merged, rank) = (Vec::new(), |entry: &Entry| (entry.is_latest, entry.listed.created_ms));
-        loop {
-            merged.push(match (markers.peek().map(rank), versions.peek().map(rank)) {
-                (None, None) => break,
-                (marker, version) if marker == version => {
-                    merged = self.entries_of(key, 1).await?.into_iter().map(Some).collect();
-                    break;
+        match self.product {
+            Product::Amazon => {}
+            // It lists the null version last, whenever that was written.
+            Product::SeaweedFs => {
+                if let Some(null) = entries.pop_if(|last| last.listed.id == NULL) {
+                    let newer = entries
+                        .iter()
+                        .take_while(|other| other.listed.created_ms >= null.listed.created_ms);
+                    entries.insert(newer.count(), null);
                 }
-                (marker, version) if marker > version => markers.next(),
-                _ => versions.next(),
-            });
+            }
+            Product::Minio | Product::Other => {
+                entries = match merge_by_time(entries) {
+                    Some(merged) => merged,
+                    // Pages of one entry show the order.
+                    None => Some(self.entries_of(key, 1).await?)
+                        .filter(|listed| !listed.is_empty() || self.product.is_exact())
+                        .ok_or_else(|| {
+                            Trouble::Refused(format!("the source does not tell the order of the versions of {key:?}"))
+                        })?,
+                };
+            }
         }
-        Ok(Some(
-            merged.into_iter().rev().flatten().map(|entry| entry.listed).collect(),
-        ))
+        entries.sort_by_key(|entry| !entry.is_latest);
+        Ok(Some(entries.into_iter().rev().map(|entry| entry.listed).collect()))
+    }
+}
+
+/// Some stores list the delete markers of a page after all its versions. Returns `None` if their times leave the order open.
+fn merge_by_time(entries: Vec<Entry>) -> Option<Vec<Entry>> {
+    let (markers, versions): (Vec<_>, Vec<_>) = entries.into_iter().partition(|entry| entry.listed.content.is_none());
+    let (mut markers, mut versions) = (markers.into_iter().peekable(), versions.into_iter().peekable());
+    let (mut merged, rank) = (Vec::new(), |entry: &Entry| (entry.is_latest, entry.listed.created_ms));
+    loop {
+        merged.extend(match (markers.peek().map(rank), versions.peek().map(rank)) {
+            (None, None) => return Some(merged),
+            (marker, version) if marker == version => return None,
+            (marker, version) if marker > version => markers.next(),
+            _ => versions.next(),
+        });
     }
 }
 
@@ -105,17 +143,13 @@ impl Listing<'_> {
             }
         }
         // MinIO adds a suffix to the marker, and other stores do not sort their keys by bytes.
-        let open = self
-            .next
-            .as_ref()
-            .filter(|_| self.source.is_versioned)
-            .and_then(|next| {
-                let mut keys = self.pending.keys().rev();
-                keys.clone()
-                    .find(|key| next[0].1.starts_with(*key))
-                    .or_else(|| keys.next())
-                    .cloned()
-            });
+        let open = self.next.as_ref().filter(|_| self.with_versions).and_then(|next| {
+            let mut keys = self.pending.keys().rev();
+            keys.clone()
+                .find(|key| next[0].1.starts_with(*key))
+                .or_else(|| keys.next())
+                .cloned()
+        });
         let open = open.and_then(|key| self.pending.remove_entry(&key));
         let mut complete = Vec::new();
         for (key, entries) in std::mem::replace(&mut self.pending, open.into_iter().collect()) {
@@ -130,7 +164,7 @@ impl Listing<'_> {
         let Some(position) = self.next.take() else {
             return Ok(None);
         };
-        let (kind, root) = match self.source.is_versioned {
+        let (kind, root) = match self.with_versions {
             true => (("versions", ""), "ListVersionsResult"),
             false => (("list-type", "2"), "ListBucketResult"),
         };

@@ -47,19 +47,48 @@ const IN_PATH: &AsciiSet = &IN_QUERY.remove(b'/');
 pub(super) struct Source {
     http: reqwest::Client,
     /// The URL of the bucket, without a slash at its end.
-    url: String,
+    pub(super) url: String,
     region: String,
     /// It keeps the credentials until they expire.
     signer: Mutex<Signer<Credential>>,
     patience: Duration,
     pub(super) is_versioned: bool,
     pub(super) has_object_lock: bool,
-    /// Whether the response to a read says how many tags the object has.
-    counts_tags: bool,
+    product: Product,
+    /// Whether the bucket has no current object.
+    pub(super) is_empty: bool,
     /// Whether objects can have ACLs.
     pub(super) has_acls: AtomicBool,
     /// Whether the credentials are known to allow reading tags and locks.
     is_allowed_everything: AtomicBool,
+}
+
+/// The stores whose behaviour is known.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Product {
+    Amazon,
+    Minio,
+    SeaweedFs,
+    Other,
+}
+
+impl Product {
+    fn of(server: &str) -> Self {
+        let known = [
+            ("AmazonS3", Self::Amazon),
+            ("MinIO", Self::Minio),
+            ("SeaweedFS", Self::SeaweedFs),
+        ];
+        known
+            .into_iter()
+            .find(|(name, _)| server.starts_with(name))
+            .map_or(Self::Other, |(_, product)| product)
+    }
+
+    /// Whether its listings are complete and sorted, and the response to a read says how many tags the object has.
+    fn is_exact(self) -> bool {
+        matches!(self, Self::Amazon | Self::Minio)
+    }
 }
 
 /// One request. An empty key stands for the bucket.
@@ -126,7 +155,8 @@ impl Source {
             patience: FIRST_PATIENCE,
             is_versioned: false,
             has_object_lock: false,
-            counts_tags: false,
+            product: Product::Other,
+            is_empty: false,
             has_acls: AtomicBool::new(true),
             is_allowed_everything: AtomicBool::new(false),
         };
@@ -145,16 +175,16 @@ impl Source {
             answer = source.send(first).await?;
         }
         let answer = answer.success()?;
-        if Element::parse(&answer.body, "ListBucketResult").is_err() {
+        let Ok(page) = Element::parse(&answer.body, "ListBucketResult") else {
             return Err(Trouble::Refused(format!(
                 "{} is not the S3 interface of a store; check the port",
                 source.url
             )));
-        }
-        let server = header(&answer.headers, SERVER.as_str()).unwrap_or_default();
-        source.counts_tags = server.starts_with("MinIO") || server == "AmazonS3";
+        };
+        source.is_empty = page.all("Contents").next().is_none() && page.value("IsTruncated")? != Some(true);
+        source.product = Product::of(header(&answer.headers, SERVER.as_str()).unwrap_or_default());
         // MinIO answers every request for an ACL with the same document.
-        source.has_acls = AtomicBool::new(!server.starts_with("MinIO"));
+        source.has_acls = AtomicBool::new(source.product != Product::Minio);
         source.patience = PATIENCE;
         Ok(source)
     }
@@ -324,7 +354,8 @@ fn signer(http: &reqwest::Client, region: &str) -> Signer<Credential> {
     Signer::new(
         context,
         DefaultCredentialProvider::new(),
-        RequestSigner::new("s3", region),
+        // Some proxies and stores rewrite this header before they check the signature.
+        RequestSigner::new("s3", region).with_excluded_headers(["accept-encoding"]),
     )
 }
 

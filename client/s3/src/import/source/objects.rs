@@ -124,7 +124,7 @@ impl Source {
     /// Returns the tags of `original`, which was read with these `headers`.
     pub(in crate::import) async fn tags(&self, original: &Original, headers: &HeaderMap) -> Outcome<Vec<Tag>> {
         self.require_rights(original).await?;
-        if self.counts_tags && header(headers, "x-amz-tagging-count").is_none_or(|count| count == "0") {
+        if self.product.is_exact() && header(headers, "x-amz-tagging-count").is_none_or(|count| count == "0") {
             return Ok(Vec::new());
         }
         match self
