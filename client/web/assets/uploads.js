@@ -48,6 +48,7 @@ class Batch {
   next = 0;
   workers = 0;
   waiting = 0;
+  isSignedOut = false;
   total = { files: 0, bytes: 0 };
   done = { files: 0, bytes: 0, skipped: 0 };
   isCancelled = false;
@@ -138,11 +139,12 @@ class Batch {
 
   /** Waits before the next attempt, or throws if that cannot help. @param {Reply} reply @param {number} attempt */
   async pauseOrFail({ status, error }, attempt) {
-    if (this.isCancelled || attempt >= ATTEMPTS_MAX || ![0, 408, 502, 503, 504].includes(status)) {
+    if (this.isCancelled || attempt >= ATTEMPTS_MAX || ![0, 401, 408, 502, 503, 504].includes(status)) {
       const plain = status === 413 ? "A proxy in front of the console refuses files of this size." : "The console cannot be reached.";
       throw new Error(error ?? plain);
     }
     this.waiting++;
+    this.isSignedOut = status === 401;
     this.show();
     await new Promise((resolve) => setTimeout(resolve, Math.min(10000, 250 * 2 ** attempt)));
     this.waiting--;
@@ -202,7 +204,7 @@ class Batch {
     const files = (/** @type {number} */ count) => (count === 1 ? "1 file" : `${count} files`);
     const others = [done.skipped && `${done.skipped} skipped`, this.failed.length && `${this.failed.length} failed`];
     const status = this.workers === 0 ? [`Uploaded ${files(done.files)}`, ...others].filter(Boolean).join(", ")
-      : this.waiting > 0 ? "Waiting for the connection…" : `Uploading ${files(total.files)}`;
+      : this.waiting > 0 ? (this.isSignedOut ? "Sign in again in another tab to continue" : "Waiting for the connection…") : `Uploading ${files(total.files)}`;
     // A screen reader announces every change of the status.
     if (element("upload-status").textContent !== status) element("upload-status").textContent = status;
     element("upload-detail").textContent = this.workers ? `${done.files} done · ${size(bytes)} of ${size(total.bytes)}` : "";

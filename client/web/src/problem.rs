@@ -90,6 +90,9 @@ impl From<Error> for Problem {
             tracing::warn!(%error, "a request to the cluster has failed");
             return Self::unavailable("The storage cannot be reached. Please try again in a moment.");
         }
+        if error.code() == ErrorCode::QuotaExceeded {
+            return Self::new(status, "This would exceed the quota of the folder.");
+        }
         let mut characters = error.details().message.trim_end_matches('.').chars();
         let first = String::from_iter(characters.next().into_iter().flat_map(char::to_uppercase));
         Self::new(status, format!("{first}{}.", characters.as_str()))

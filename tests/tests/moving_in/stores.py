@@ -90,7 +90,7 @@ def describe_version(store, bucket, listed):
         "IsHeld": read.get("ObjectLockLegalHoldStatus") == "ON",
         "Tags": sorted((tag["Key"], tag["Value"]) for tag in store.get_object_tagging(**name)["TagSet"]),
         "Content": hashlib.sha256(read["Body"].read()).hexdigest(),
-        "Listed": (listed["ETag"], listed["Size"]),
+        "Listed": (listed["Size"] and listed["ETag"], listed["Size"]),
     }
 
 

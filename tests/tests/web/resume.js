@@ -17,7 +17,7 @@ main(async () => {
   // The browser's bytes pass through here, and stop at each limit until its fault has happened.
   let [passed, stop] = [0, Promise.resolve()];
   const faults = [
-    [LENGTH / 2, async () => (await running.kill(), (running = await startConsole()))],
+    [LENGTH / 2, async () => (await running.kill(), (running = await startConsole()), page.request.get(running.line))],
     [(LENGTH * 7) / 8, () => (process.stdout.write("kill the leader\n"), once(process.stdin, "data"))],
   ];
   const valve = net.createServer(async (browser) => {

@@ -61,7 +61,7 @@ main(async () => {
     },
     mode: () => gabion("chmod", "600", "/lab/a"),
     grant: () => gabion("admin", "key", "withdraw", "web/group:lab", "/lab", "--apply"),
-    revocation: () => gabion("admin", "key", "revoke", "web/ann", "--apply"),
+    revocation: () => gabion("admin", "key", "revoke", "web/ann", "--role", "client", "--apply"),
   };
   assert.equal((await ann.post("/share/lab/a", { days: 8 })).status, 400);
   for (const [name, end] of Object.entries(endings)) {

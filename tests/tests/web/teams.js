@@ -75,17 +75,17 @@ main(async () => {
   for (const top of ["trashed", "renamed", "versioned"]) {
     fs.mkdirSync(`${lab}/lab/${top}/d`, { recursive: true });
     if (top === "versioned") await gabion("versions", "enable", `/lab/${top}`);
-    execFileSync("sh", ["-ec", "echo open >shown; chmod 700 d; echo secret >d/hidden"], { cwd: `${lab}/lab/${top}` });
-    for (const path of ["shown", "d/hidden"]) await gabion("rm", `/lab/${top}/${path}`);
+    execFileSync("sh", ["-ec", "echo open >shown; chmod 700 d; echo secret >d/payroll"], { cwd: `${lab}/lab/${top}` });
+    for (const path of ["shown", "d/payroll"]) await gabion("rm", `/lab/${top}/${path}`);
     await gabion(...(top === "renamed" ? ["mv", "/lab/renamed/d", "/lab/renamed/e"] : ["rm", "-r", `/lab/${top}/d`]));
     await gabion("mkdir", `/lab/${top}/d`);
     const history = (await browsers.daemon(`/history/lab/${top}`)).text;
-    assert.ok(history.includes("shown") && !history.includes("hidden"), history);
+    assert.ok(history.includes("shown") && !history.includes("payroll"), history);
     assert.equal((await browsers.daemon(history.match(/"(\/download[^"]*shown[^"]*)"/)[1])).text, "open\n");
-    const listed = await gabion(...(top === "versioned" ? ["versions", "list"] : ["trash", "list"]), `/lab/${top}/d/hidden`);
+    const listed = await gabion(...(top === "versioned" ? ["versions", "list", `/lab/${top}/d/payroll`] : ["trash", "list"]));
     const ids = listed.match(top === "versioned" ? /\b[0-9a-f]{16}\b/g : /^ *\d+/gm);
     for (const query of ids.map((id) => `${top === "versioned" ? "version" : "trash"}=${id.trim()}`)) {
-      assert.ok([403, 404].includes((await browsers.daemon(`/download/lab/${top}/d/hidden?${query}`)).status), query);
+      assert.ok([403, 404].includes((await browsers.daemon(`/download/lab/${top}/d/payroll?${query}`)).status), query);
     }
   }
 

@@ -149,8 +149,9 @@ pub(super) async fn begin(import: &mut Import, store: &Store) -> Outcome<Pending
     }
     for (name, signs) in OTHERS {
         let is_used = |body: bytes::Bytes| {
-            // MinIO answers with empty elements.
-            let text = String::from_utf8_lossy(&body).replace("<TargetBucket></", "");
+            // MinIO answers with an example in a comment.
+            let text = String::from_utf8_lossy(&body);
+            let text = text.split("<!--").next().unwrap_or_default();
             signs.iter().any(|sign| text.contains(sign))
         };
         let found = match import.source.setting(name).await.map(|body| body.is_some_and(is_used)) {
@@ -251,6 +252,7 @@ async fn copy(
             },
         )),
         (Kind::Acl, _) | (_, None) => None,
+        (_, Some(body)) if is_blank(&body) => None,
         (_, Some(body)) => Some(configuration::check(kind, &body, &import.bucket.name)?),
     };
     let Some((document, settings)) = new else {
@@ -299,6 +301,14 @@ async fn copy(
         }
     }
     Ok(())
+}
+
+/// Whether `document` consists only of empty elements, which some stores send instead of an error.
+fn is_blank(document: &[u8]) -> bool {
+    let mut texts = document
+        .split(|byte| *byte == b'>')
+        .filter_map(|rest| rest.split(|byte| *byte == b'<').next());
+    texts.all(|text| text.trim_ascii().is_empty())
 }
 
 async fn put(import: &Import, (kind, name): (Kind, &str), document: Option<&str>, newest: NewestKeys) -> Outcome {

@@ -12,6 +12,8 @@ use crate::{Attributes, Error};
 
 /// All permission bits.
 pub(crate) const BITS: u32 = 0o7777;
+/// Linux's limit on the value of an attribute, and on the list of their names.
+const VALUE_BYTES_MAX: usize = 64 << 10;
 /// The attribute that SELinux gives every file. It cannot be removed.
 pub(crate) const SELINUX_LABEL: &str = "security.selinux";
 
@@ -117,20 +119,11 @@ impl FileMetadata {
     }
 }
 
-/// Returns what `read` writes into a buffer. Given an empty one, `read` returns the length that it needs.
+/// Returns what `read` writes into a buffer. Most values are short, so a small one is tried first.
 fn sized(read: impl Fn(&mut [u8]) -> rustix::io::Result<usize>) -> rustix::io::Result<Vec<u8>> {
-    loop {
-        let mut buffer = vec![0; read(&mut [])?];
-        if buffer.is_empty() {
-            return Ok(buffer);
-        }
-        match read(&mut buffer) {
-            // The value has grown since its length was read.
-            Err(Errno::RANGE) => {}
-            length => {
-                buffer.truncate(length?);
-                return Ok(buffer);
-            }
-        }
+    let into = |buffer: &mut [u8]| read(buffer).map(|length| buffer[..length].to_vec());
+    match into(&mut [0; 256]) {
+        Err(Errno::RANGE) => into(&mut vec![0; VALUE_BYTES_MAX]),
+        short => short,
     }
 }

@@ -21,8 +21,9 @@ pub(crate) enum Kind {
     /// The state in the snapshot of this name.
     Snapshot(String),
     Version,
-    /// It was deleted or replaced.
+    /// It was deleted, and nothing has its path now.
     Removed,
+    Replaced,
 }
 
 /// An earlier state.
@@ -240,9 +241,13 @@ impl Files {
             source: Source::Trash(removed.id.ino),
             entry: removed.entry,
         });
-        let check = |event: Event| async move {
+        let check = |mut event: Event| async move {
+            let place = self.find_listed(found, &event.path).await?;
             if let Source::Trash(ino) = event.source {
-                self.trashed(&self.find_listed(found, &event.path).await?, ino).await?;
+                self.trashed(&place, ino).await?;
+            }
+            if place.entry().is_ok() {
+                event.kind = Kind::Replaced;
             }
             Ok(event)
         };

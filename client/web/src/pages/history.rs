@@ -57,7 +57,8 @@ fn line(
                     @match kind {
                         Kind::Snapshot(snapshot) => { span.badge { "Snapshot" } a href=(url("files", path)) { (name(snapshot)) } }
                         Kind::Version => { span.badge { "Old version" } }
-                        Kind::Removed => { span.badge.removed { @if below.is_empty() && found.entry().is_ok() { "Replaced" } @else { "Deleted" } } (name(&below)) }
+                        Kind::Removed => { span.badge.removed { "Deleted" } (name(&below)) }
+                        Kind::Replaced => { span.badge.removed { "Replaced" } (name(&below)) }
                     }
                 }
             }

@@ -11,6 +11,7 @@ use crate::import::{Outcome, Trouble};
 
 /// The most versions of one key. They are held in memory together.
 pub(in crate::import) const VERSIONS_MAX: usize = 100_000;
+const EMPTY_MD5: &str = "d41d8cd98f00b204e9800998ecf8427e";
 const PAGE_LENGTH: usize = 1000;
 
 /// The versions of a key from the oldest to the newest; `None` if there are more than [`VERSIONS_MAX`].
@@ -234,6 +235,12 @@ fn entry(element: &Element, key: String) -> Outcome<Entry> {
         element.word("ETag")?.unwrap_or_default(),
         element.value("Size")?.unwrap_or(0),
     );
+    // SeaweedFS lists an empty object without an ETag.
+    let etag = if length == 0 && etag.trim_matches('"').is_empty() {
+        EMPTY_MD5
+    } else {
+        etag
+    };
     let listed = Listed {
         id: element.word("VersionId")?.unwrap_or(NULL).to_owned(),
         created_ms: time.as_millisecond(),
