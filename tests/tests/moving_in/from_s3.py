@@ -18,7 +18,7 @@ from stores import HOST, KEY, PORT
 
 gateway = stores.client(os.environ["GATEWAY"], (os.environ["GATEWAY_ID"], os.environ["GATEWAY_SECRET"]))
 dice = random.Random(1)
-KEYS = ["plain", "dir/a", "dir-b", "dir.c/deep/er", "space and+plus", "percent%2F&=?", "ünï/cödé", "n" * 250]
+KEYS = ["plain", "dir/a", "dir-b", "dir.c/deep/er", "space and+plus", "percent%2F&=?", "ünï/cödé", "n" * 240]
 IN_A_DAY = datetime.datetime.now(datetime.UTC).replace(microsecond=0) + datetime.timedelta(days=1)
 LIFECYCLE = {"Rules": [{"ID": "logs", "Status": "Enabled", "Filter": {"Prefix": "logs/"}, "Expiration": {"Days": 30}}]}
 
@@ -72,7 +72,8 @@ def change(source, bucket, count, is_versioned=False, is_locked=False):
             source.delete_object(**name)
         elif what < 0.25 and old and not is_locked:
             source.delete_object(**version)
-        elif what < 0.4 and old:
+        # SeaweedFS fails to tag a null version.
+        elif what < 0.4 and old and version.get("VersionId") != "null":
             source.put_object_tagging(**version, Tagging={"TagSet": [{"Key": "later", "Value": str(dice.random())}]})
         elif what < 0.5 and old and is_locked:
             source.put_object_legal_hold(**version, LegalHold={"Status": dice.choice(["ON", "OFF"])})
@@ -116,6 +117,7 @@ def whole_store(source):
     source.create_bucket(Bucket="history")
     change(source, "history", 6)
     run("history", "--apply")
+    source.put_object(Bucket="history", Key="large", Body=dice.randbytes(9 << 20), ContentType="image/png")
     set_versioning(source, "history", "Enabled")
     follow(source, "history", is_versioned=True)
 

@@ -90,7 +90,8 @@ def describe_version(store, bucket, listed):
         "IsHeld": read.get("ObjectLockLegalHoldStatus") == "ON",
         "Tags": sorted((tag["Key"], tag["Value"]) for tag in store.get_object_tagging(**name)["TagSet"]),
         "Content": hashlib.sha256(read["Body"].read()).hexdigest(),
-        "Listed": (listed["Size"] and listed["ETag"], listed["Size"]),
+        # SeaweedFS can list another ETag than it returns, so only the gateway's listing is checked.
+        "Listed": (listed["Size"], listed["ETag"] == read["ETag"] or store.meta.endpoint_url != os.environ["GATEWAY"]),
     }
 
 

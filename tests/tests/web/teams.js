@@ -89,9 +89,11 @@ main(async () => {
     }
   }
 
-  // A file comes back with the directory that a mount has removed, and suspended versioning loses no replaced file.
+  // A file comes back with its removed directory, and suspended versioning loses no replaced file.
   const { daemon } = browsers;
-  execFileSync("sh", ["-ec", "mkdir -m 777 own own/d suspended; echo mine >own/d/f; chown daemon own/d/f; rm -r own/d"], { cwd: `${lab}/lab` });
+  execFileSync("sh", ["-ec", "mkdir -m 777 own own/d suspended; echo mine >own/d/f; chown daemon own/d/f; sync own/d/f"], { cwd: `${lab}/lab` });
+  await gabion("rm", "/lab/own/d/f");
+  await gabion("rm", "--now", "-r", "/lab/own/d");
   await daemon.post((await daemon("/history/lab/own")).text.match(/"(\/restore[^"]*)"/)[1]);
   assert.equal(await gabion("cat", "/lab/own/d/f"), "mine\n");
   for (const state of ["enable", "suspend"]) await gabion("versions", state, "/lab/suspended");

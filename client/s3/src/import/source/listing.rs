@@ -6,6 +6,7 @@ use percent_encoding::percent_decode_str;
 
 use super::{Call, Product, Source};
 use crate::documents::xml_tree::Element;
+use crate::http::headers::header;
 use crate::import::plan::{Listed, NULL};
 use crate::import::{Outcome, Trouble};
 
@@ -92,7 +93,26 @@ impl Source {
             Product::Amazon => {}
             // It lists the null version last, whenever that was written.
             Product::SeaweedFs => {
-                if let Some(null) = entries.pop_if(|last| last.listed.id == NULL) {
+                if let Some(mut null) = entries.pop_if(|last| last.listed.id == NULL) {
+                    // It can also list a large one with another ETag than a read returns.
+                    if let Some((etag, _)) = null
+                        .listed
+                        .content
+                        .as_mut()
+                        .filter(|(etag, _)| self.is_versioned && etag.contains('-'))
+                    {
+                        let read = self
+                            .send(Call {
+                                is_head: true,
+                                key,
+                                query: &[("versionId", NULL)],
+                                ..Call::default()
+                            })
+                            .await?;
+                        if let Some(real) = header(&read.headers, "etag") {
+                            real.trim_matches('"').clone_into(etag);
+                        }
+                    }
                     let newer = entries
                         .iter()
                         .take_while(|other| other.listed.created_ms >= null.listed.created_ms);
