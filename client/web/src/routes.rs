@@ -201,7 +201,13 @@ async fn change(console: &Console, request: &Request, files: &Files) -> Result<R
             done(path, "created")
         }
         "rename" => {
-            let to = parent().join(request.required::<String>("name")?.trim())?;
+            let name = request.required::<String>("name")?;
+            if name.contains('/') {
+                return Err(Problem::invalid(
+                    "A name cannot contain a slash. Use Move to choose another folder.",
+                ));
+            }
+            let to = parent().join(name.trim())?;
             files.rename(path, &to).await?;
             done(&to, "renamed")
         }

@@ -46,7 +46,11 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         Some((certificate, key)) => Some(Acceptor::open(CertificateFiles { certificate, key }).await?),
         None => None,
     };
-    let config = arguments.cluster.config()?;
+    // The masters hand out people's keys only over TLS.
+    let config = arguments
+        .cluster
+        .config()?
+        .with_tls(arguments.url.as_ref().map(|_| gabion_client::ClientTls::Require));
     let people = People::connect(config.clone(), arguments.transfers.into()).await?;
     let (client, origin) = (
         people.console().clone(),

@@ -46,6 +46,12 @@ def write_credentials(key):
 
 def assert_alike(source, bucket):
     there, here = stores.describe(source, bucket), stores.describe(gateway, bucket)
+    # SeaweedFS changes the time of a version together with its tags or its hold. The copy keeps the time that it has found first.
+    if bucket != "plain" and "SeaweedFS" in source.head_bucket(Bucket=bucket)["ResponseMetadata"]["HTTPHeaders"]["server"]:
+        for key in there.keys() & here.keys() - {key for key in there if key.startswith("?")}:
+            for original, copy in zip(there[key], here[key], strict=True):
+                assert copy["Time"] <= original["Time"]
+                copy |= {field: original[field] for field in ("Time", "LastModified") if field in original}
     assert sorted(there) == sorted(here), (sorted(there), sorted(here))
     for key in there:
         assert there[key] == here[key], (bucket, key, there[key], here[key])
@@ -221,6 +227,13 @@ def findings():
     run("odd", "--apply", "--allow-public", "--delete", code=8)
     assert refusal(gateway.head_object, Bucket="odd", Key="leaves") == 404
     assert [gateway.get_object(Bucket="odd", Key=key)["Body"].read() for key in ("mine", "only here")] == [b"ours"] * 2
+
+    source.create_bucket(Bucket="hidden")
+    source.put_object(Bucket="hidden", Key="a/x", Body=b"below")
+    run("hidden", "--apply")
+    source.put_object(Bucket="hidden", Key="a", Body=b"above")
+    assert "no longer lists" in run("hidden", "--apply", "--delete", code=8)[1]["a/x"]
+    assert gateway.get_object(Bucket="hidden", Key="a/x")["Body"].read() == b"below"
 
     # A setting that was made in Gabion stays, a public bucket needs consent each time, and so does another source.
     tags = [{"Key": "made", "Value": "here"}]

@@ -106,10 +106,13 @@ def describe(store, bucket):
         "?policy": json.loads(optional(store.get_bucket_policy, "Policy", Bucket=bucket) or "null"),
     }
     # boto3 puts versions and delete markers into two lists, so only pages of one entry show their order.
-    for page in store.get_paginator("list_object_versions").paginate(Bucket=bucket, PaginationConfig={"PageSize": 1}):
+    # SeaweedFS skips keys between such pages, so each key is listed by itself.
+    everything, paginate = store.list_object_versions(Bucket=bucket), store.get_paginator("list_object_versions").paginate
+    keys = {listed["Key"] for listed in everything.get("Versions", []) + everything.get("DeleteMarkers", [])}
+    for page in (page for key in keys for page in paginate(Bucket=bucket, Prefix=key, PaginationConfig={"PageSize": 1})):
         for listed in page.get("Versions", []) + page.get("DeleteMarkers", []):
             time_of = listed["LastModified"] if seen["?versioning"] else listed["LastModified"].replace(microsecond=0)
-            version = {"Id": listed["VersionId"], "IsLatest": listed["IsLatest"], "Time": time_of}
+            version = {"Id": listed["VersionId"], "IsLatest": listed["IsLatest"] and listed["Key"] not in seen, "Time": time_of}
             version |= describe_version(store, bucket, listed) if "ETag" in listed else {}
             seen.setdefault(listed["Key"], []).append(version)
     return seen

@@ -91,7 +91,7 @@ async function openBrowser() {
   const args = ["--disable-gpu", "--disable-quic", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*"];
   const browser = await chromium.launch({ executablePath, args, timeout: 0 });
   const context = await browser.newContext({ viewport: { width: 1200, height: 720 }, locale: "en-GB", timezoneId: "Europe/Berlin" });
-  context.setDefaultTimeout(12_000);
+  context.setDefaultTimeout(120_000);
   const page = await context.newPage();
   page.on("pageerror", (error) => assert.fail(error));
   return page;

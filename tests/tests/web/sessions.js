@@ -65,7 +65,7 @@ main(async () => {
   };
   assert.equal((await ann.post("/share/lab/a", { days: 8 })).status, 400);
   for (const [name, end] of Object.entries(endings)) {
-    await gabion("chmod", "644", "/lab/a");
+    await gabion("chmod", "666", "/lab/a");
     await grant();
     // A refusal at a recheck has used up the refresh token.
     (await signIn("ann")).cookies.forEach((value, name) => ann.cookies.set(name, value));

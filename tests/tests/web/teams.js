@@ -99,4 +99,16 @@ main(async () => {
   for (const state of ["enable", "suspend"]) await gabion("versions", state, "/lab/suspended");
   for (const body of ["1", "2"]) await daemon("/upload/lab/suspended/f?length=1&replace", { method: "POST", body });
   assert.equal((await daemon((await daemon("/history/lab/suspended/f")).text.match(/"(\/download[^"]*trash[^"]*)"/)[1])).text, "1");
+
+  // A grant of the history shows the snapshots from above, and only somebody who may change a file shares it.
+  execFileSync("sh", ["-ec", "echo then >old; chown bin old; sync old"], { cwd: `${lab}/lab` });
+  await gabion("snapshot", "create", "/@top");
+  await gabion("rm", "--now", "/lab/old");
+  assert.ok(!(await daemon("/history/lab/old")).text.includes("/.snapshot/top"));
+  await gabion("admin", "key", "grant", "web/group:lab", "/lab", "--write", "--history", "--apply");
+  await daemon.post((await daemon("/history/lab/old")).text.match(/"(\/restore[^"]*top[^"]*)"/)[1]);
+  assert.equal(await gabion("cat", "/lab/old"), "then\n");
+  assert.equal((await daemon("/files/.snapshot/top/lab")).status, 200);
+  assert.equal((await daemon("/files/.snapshot/top/art")).status, 403);
+  assert.equal((await daemon.post("/share/lab/old", { days: 1 })).status, 403);
 });

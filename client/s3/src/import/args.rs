@@ -45,6 +45,9 @@ pub(crate) struct Arguments {
     /// Copy the bucket, instead of only describing what would happen
     #[arg(long)]
     pub(super) apply: bool,
+    /// Change nothing, which is the default
+    #[arg(short = 'n', long, conflicts_with = "apply", hide = true)]
+    dry_run: bool,
     /// Also delete the imported versions, locks and settings that the source no longer has
     #[arg(long)]
     pub(super) delete: bool,

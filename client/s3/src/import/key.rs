@@ -51,6 +51,9 @@ pub(super) async fn remove_if_gone(import: Arc<Import>, key: String) -> Result<(
     let removed = async {
         let object = place(&import, &key)?;
         match import.source.history(&key).await? {
+            Some(history) if history.is_empty() && import.source.has_object(&key).await? => Err(Trouble::Refused(
+                "the source has it, but no longer lists it, probably because a shorter key is a file".to_owned(),
+            )),
             Some(history) if history.is_empty() => {
                 Box::pin(synchronize(
                     &import,

@@ -142,6 +142,16 @@ fn report_losses(import: &Import, object: &Object, original: &Original, headers:
             "the source cannot send some of its metadata",
         );
     }
+    for (name, _) in headers
+        .iter()
+        .filter(|(_, value)| str::from_utf8(value.as_bytes()).is_err())
+    {
+        import.report.add(
+            Finding::Omitted,
+            &object.key,
+            &format!("its header {name} is not valid UTF-8"),
+        );
+    }
     if !can_keep(&original.etag) && !object.is_directory() {
         import.report.add(
             Finding::Omitted,
@@ -373,9 +383,9 @@ pub(super) async fn refresh(import: &Import, object: &Object, listed: &Listed, c
     let deletes = import.options.delete;
     if shortens || releases {
         let consequence = if deletes {
-            "so it is lifted here too"
+            "so it is lifted or shortened here"
         } else {
-            "and --delete would lift it here too"
+            "and --delete would lift or shorten it here"
         };
         let text = format!(
             "the source does not have the lock of the version {}, {consequence}",
@@ -438,7 +448,7 @@ pub(super) async fn refresh(import: &Import, object: &Object, listed: &Listed, c
         import.report.remark(if verdict == Verdict::Matches {
             "they were read back, and match the source"
         } else {
-            "they were read back, but not confirmed"
+            "they were read back, but the source has no matching ETag or checksum to confirm them"
         });
     }
     Ok(())

@@ -112,7 +112,7 @@ impl Files {
             read,
             write: is_writable && self.may(entry, WRITE | search),
             remove: is_live && rights.allows_name(path) && self.require_removable(found).is_ok(),
-            share: is_writable && read && is_regular(entry),
+            share: is_writable && read && is_regular(entry) && (self.may(entry, WRITE) || self.owns(entry)),
         })
     }
 

@@ -67,6 +67,9 @@ impl Files {
         if target.entry().is_ok() {
             return if from == to { Ok(()) } else { Err(taken(to)) };
         }
+        if from.holds(to) {
+            return Err(Problem::invalid(format!("{from} cannot be moved into itself.")));
+        }
         if entry.entry.is_directory() && old_parent.entry.ino != new_parent.entry.ino {
             self.require((from, entry), WRITE, "move it")?;
         }

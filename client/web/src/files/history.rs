@@ -2,7 +2,7 @@
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use gabion_client::versions::{ListedVersion, VersionId, version_position};
-use gabion_client::{Entry, FsPath, Ino, KeyQuery, Metadata, SnapshotInfo, snapshot_path};
+use gabion_client::{Entry, FsPath, Ino, KeyQuery, Metadata, snapshot_path};
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::permissions::{READ, SEARCH};
 
@@ -87,17 +87,9 @@ impl Files {
 
     /// Adds the snapshots in which the path exists. Of those that hold the same file, only the newest counts.
     async fn add_snapshots(&self, found: &Found, history: &mut History) -> Result<()> {
-        let mut snapshots = Vec::<SnapshotInfo>::new();
-        for (depth, _) in found
-            .chain
-            .iter()
-            .enumerate()
-            .filter(|(_, above)| above.entry.is_directory())
-        {
-            snapshots.extend(
-                if_present(self.client.snapshots(Some(&beginning(&found.path, depth))).await)?.unwrap_or_default(),
-            );
-        }
+        // Only the list of all snapshots has those above a grant.
+        let mut snapshots = self.client.snapshots(None).await?;
+        snapshots.retain(|snapshot| snapshot.directory.holds(&found.path));
         snapshots.sort_by_key(|snapshot| std::cmp::Reverse(snapshot.moment));
         history.is_cut |= snapshots.len() > SNAPSHOTS_MAX;
         snapshots.truncate(SNAPSHOTS_MAX);

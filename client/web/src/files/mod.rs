@@ -183,6 +183,12 @@ impl Files {
             .is_none_or(|user| Permissions::of(entry).allows(&user.account, wanted))
     }
 
+    fn owns(&self, entry: &Metadata) -> bool {
+        self.user
+            .as_ref()
+            .is_none_or(|user| user.account.names.contains(&entry.attributes.owner))
+    }
+
     /// Fails unless the `entry` at `path` allows the `wanted` bits, which `action` needs.
     fn require(&self, (path, entry): (&FsPath, &Metadata), wanted: u32, action: &str) -> Result<()> {
         self.may(entry, wanted)
@@ -224,6 +230,10 @@ impl Files {
             };
             match found {
                 Ok(found) if !found.is_empty() => chain.extend(found),
+                // The right to a history lets a key pass through the directories above it in a snapshot, but not examine them.
+                Err(error) if error.is_permission_denied() && depth >= live && to < names.len() => {
+                    chain.push(last.clone())
+                }
                 // The error would say more than somebody who may not search the directory can know.
                 Err(error) if !error.is_not_found() && self.may(last, SEARCH) => return Err(error.into()),
                 Ok(_) | Err(_) => break,

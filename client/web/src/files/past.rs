@@ -73,7 +73,9 @@ impl Files {
         let (true, Some((above, _))) = (removed.path == found.path, found.path.parent_and_name()) else {
             return Err(Problem::not_found(&found.path));
         };
-        let Some(user) = &self.user else { return Ok(removed) };
+        if self.user.is_none() {
+            return Ok(removed);
+        }
         self.require_present_readable(found)?;
         if let Ok((parent, _)) = found.parent() {
             let revisions = AttributeFilter::computed::<&str>(&[Computed::PathRevisions], []);
@@ -88,8 +90,7 @@ impl Files {
                     .map(|()| removed);
             }
         }
-        let owner = self.at(ino).stat(&FsPath::root(), filter()).await?.attributes.owner;
-        if !user.account.names.contains(&owner) {
+        if !self.owns(&self.at(ino).stat(&FsPath::root(), filter()).await?) {
             return Err(Problem::denied("see what it held", &above));
         }
         self.require_former(found, (KeptIn::Trash, removed.removed_ms), None)

@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 
 use gabion_client::terminal::people::UserNames;
 use gabion_client::{Client, Config, Error};
+use gabion_protocol::keys::Delegate;
+use gabion_protocol::limits::KEY_NAME_BYTES_MAX;
 use gabion_protocol::permissions::Account;
 use hyper::StatusCode;
 use lru::LruCache;
@@ -93,6 +95,13 @@ impl People {
                 StatusCode::FORBIDDEN,
                 format!("Nobody can sign in with the user name {name}."),
             ));
+        }
+        let own = self.console.client.rights().await?.identity.holder().id;
+        if Delegate::Person(name).of(&own).is_none() {
+            let most = KEY_NAME_BYTES_MAX.saturating_sub(own.len() + 1);
+            return Err(Problem::invalid(format!(
+                "{name:?} cannot be a user name. It can have at most {most} bytes, and cannot begin with group:."
+            )));
         }
         match self
             .console

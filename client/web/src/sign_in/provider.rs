@@ -322,10 +322,11 @@ fn person(claims: &Map<String, Value>, user_claim: &str, groups_claim: &str) -> 
         Some(Value::Object(groups)) => groups.keys().map(String::as_str).collect(),
         group => Vec::from_iter(group.and_then(Value::as_str)),
     };
-    // Keycloak writes a group as a path.
+    // Keycloak writes a group as a path, which counts with and without its first slash.
     let groups = groups
         .into_iter()
-        .map(|group| group.strip_prefix('/').unwrap_or(group).to_owned());
+        .flat_map(|group| group.strip_prefix('/').into_iter().chain([group]))
+        .map(str::to_owned);
     Ok(Person {
         name: name.to_owned(),
         groups: groups.collect(),

@@ -84,6 +84,35 @@ impl Source {
         Ok(own)
     }
 
+    /// SeaweedFS lists the null version last, whenever that was written. It may also wrongly call it the latest, and give a large one
+    /// another ETag than a read returns.
+    async fn correct_null_version(&self, key: &str, entries: &mut Vec<Entry>) -> Outcome {
+        let Some(mut null) = entries.pop_if(|last| self.is_versioned && last.listed.id == NULL) else {
+            return Ok(());
+        };
+        let head = |query| {
+            self.send(Call {
+                is_head: true,
+                key,
+                query,
+                ..Call::default()
+            })
+        };
+        if let Some((etag, _)) = null.listed.content.as_mut().filter(|(etag, _)| etag.contains('-'))
+            && let Some(real) = header(&head(&[("versionId", NULL)]).await?.headers, "etag")
+        {
+            real.trim_matches('"').clone_into(etag);
+        }
+        if null.is_latest && entries.iter().any(|other| other.is_latest) {
+            let current = head(&[]).await?;
+            null.is_latest =
+                current.status.is_success() && header(&current.headers, "x-amz-version-id").is_none_or(|id| id == NULL);
+        }
+        let is_newer = |other: &&Entry| !null.is_latest && other.listed.created_ms >= null.listed.created_ms;
+        entries.insert(entries.iter().take_while(is_newer).count(), null);
+        Ok(())
+    }
+
     /// Orders the `entries` of `key`.
     async fn in_order(&self, key: &str, mut entries: Vec<Entry>) -> Outcome<History> {
         if entries.len() > VERSIONS_MAX {
@@ -91,34 +120,7 @@ impl Source {
         }
         match self.product {
             Product::Amazon => {}
-            // It lists the null version last, whenever that was written.
-            Product::SeaweedFs => {
-                if let Some(mut null) = entries.pop_if(|last| last.listed.id == NULL) {
-                    // It can also list a large one with another ETag than a read returns.
-                    if let Some((etag, _)) = null
-                        .listed
-                        .content
-                        .as_mut()
-                        .filter(|(etag, _)| self.is_versioned && etag.contains('-'))
-                    {
-                        let read = self
-                            .send(Call {
-                                is_head: true,
-                                key,
-                                query: &[("versionId", NULL)],
-                                ..Call::default()
-                            })
-                            .await?;
-                        if let Some(real) = header(&read.headers, "etag") {
-                            real.trim_matches('"').clone_into(etag);
-                        }
-                    }
-                    let newer = entries
-                        .iter()
-                        .take_while(|other| other.listed.created_ms >= null.listed.created_ms);
-                    entries.insert(newer.count(), null);
-                }
-            }
+            Product::SeaweedFs => self.correct_null_version(key, &mut entries).await?,
             Product::Minio | Product::Other => {
                 entries = match merge_by_time(entries) {
                     Some(merged) => merged,

@@ -234,8 +234,7 @@ impl Source {
                 }
             };
             if began.elapsed() > self.patience {
-                let help =
-                    "check --endpoint and the store, and run the command again; it continues where it has stopped";
+                let help = "check the store, and whether --endpoint needs http:// or https://; then run the command again; it continues where it has stopped";
                 return Err(Trouble::Fatal(Failure::code(
                     ErrorCode::Timeout,
                     format!("cannot read {}: {why}", self.url),

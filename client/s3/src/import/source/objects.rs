@@ -53,6 +53,16 @@ impl Source {
         }
     }
 
+    /// Whether `key` has a current object. MinIO can still serve one that it does not list.
+    pub(in crate::import) async fn has_object(&self, key: &str) -> Outcome<bool> {
+        let call = Call {
+            is_head: true,
+            key,
+            ..Call::default()
+        };
+        Ok(!key.ends_with('/') && self.send(call).await?.status.is_success())
+    }
+
     /// Returns the headers of `original`, and its bytes if they are wanted.
     pub(in crate::import) async fn read(&self, original: &Original, with_bytes: bool) -> Outcome<Answer> {
         let headers = &[("x-amz-checksum-mode", "ENABLED"), ("accept-encoding", "identity")];
