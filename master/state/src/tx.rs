@@ -15,6 +15,13 @@ use super::key::{
 use super::rows::Rows;
 use super::rows::{Batch, RowKey, RowsError};
 
+/// What an edit says about the original of the imported version that it creates.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Original {
+    pub(crate) created_ms: i64,
+    pub(crate) is_null: bool,
+}
+
 /// The position of a command in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogAt {
@@ -103,7 +110,7 @@ pub struct Tx<'b> {
     /// Whether the command only removes entries. Its delete markers may then exceed a quota.
     pub(super) is_removal: bool,
     /// The original of the version that the current edit creates, if that is imported.
-    pub(super) original: Option<crate::versions::imports::Original>,
+    pub(super) original: Option<Original>,
     /// Whether the changes only serve a prediction, and will be dropped. Copies then need no extents.
     pub(super) is_trial: bool,
     /// Whether the command moves extents to a chunk with the same bytes. Snapshots then see the new extents instead of the old ones.

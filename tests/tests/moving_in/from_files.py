@@ -21,12 +21,16 @@ def sync(*words):
 
 
 def entries(top):
-    return sorted(os.path.join(above, name) for above, directories, files in os.walk(top) for name in directories + files)
+    return sorted(
+        os.path.join(above, name) for above, directories, files in os.walk(top) for name in directories + files
+    )
 
 
 def create(dice, path, others):
     linkable = [other for other in others if os.path.lexists(other) and not stat.S_ISDIR(os.lstat(other).st_mode)]
-    kind = dice.choice(["directory", "directory", "file", "file", "sparse", "symlink", "special", "link", "link", "link"])
+    kind = dice.choice(
+        ["directory", "directory", "file", "file", "sparse", "symlink", "special", "link", "link", "link"]
+    )
     if kind == "directory":
         os.mkdir(path)
     elif kind == "symlink":
@@ -58,7 +62,9 @@ def alter(dice, path):
         choices += [["-m", "d:u:bin:rwx"], ["-k"]] * stat.S_ISDIR(mode)
         subprocess.run(["setfacl", *dice.choice(choices), path], check=True)
     elif what == "attribute":
-        name = dice.choice(["trusted.t"] + ["user.u", "user.v"] * is_plain + ["security.capability"] * stat.S_ISREG(mode))
+        name = dice.choice(
+            ["trusted.t"] + ["user.u", "user.v"] * is_plain + ["security.capability"] * stat.S_ISREG(mode)
+        )
         if name in os.listxattr(path, follow_symlinks=False):
             os.removexattr(path, name, follow_symlinks=False)
         else:
@@ -76,7 +82,9 @@ def change(dice, top):
     all_entries = entries(top)
     if all_entries and dice.random() < 0.6:
         return alter(dice, dice.choice([top, *all_entries]))
-    directories = [top] + [path for path in all_entries if stat.S_ISDIR(os.lstat(path).st_mode) and path.count(b"/") < 3]
+    directories = [top] + [
+        path for path in all_entries if stat.S_ISDIR(os.lstat(path).st_mode) and path.count(b"/") < 3
+    ]
     path = os.path.join(dice.choice(directories), dice.choice(NAMES))
     if os.path.lexists(path):
         (shutil.rmtree if stat.S_ISDIR(os.lstat(path).st_mode) else os.remove)(path)

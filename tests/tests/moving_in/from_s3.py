@@ -24,7 +24,15 @@ LIFECYCLE = {"Rules": [{"ID": "logs", "Status": "Enabled", "Filter": {"Prefix": 
 
 
 def start_import(bucket, *options, port=PORT):
-    words = [os.environ["GABION"], "import", f"s3://{bucket}", "--endpoint", f"http://{HOST}:{port}", "--json", *options]
+    words = [
+        os.environ["GABION"],
+        "import",
+        f"s3://{bucket}",
+        "--endpoint",
+        f"http://{HOST}:{port}",
+        "--json",
+        *options,
+    ]
     return subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
 
@@ -46,12 +54,17 @@ def write_credentials(key):
 
 def assert_alike(source, bucket):
     there, here = stores.describe(source, bucket), stores.describe(gateway, bucket)
-    # SeaweedFS changes the time of a version together with its tags or its hold. The copy keeps the time that it has found first.
-    if bucket != "plain" and "SeaweedFS" in source.head_bucket(Bucket=bucket)["ResponseMetadata"]["HTTPHeaders"]["server"]:
+    # SeaweedFS resets the time and the type of a version when its tags or its hold change. The copy keeps what it has found first.
+    if (
+        bucket != "plain"
+        and "SeaweedFS" in source.head_bucket(Bucket=bucket)["ResponseMetadata"]["HTTPHeaders"]["server"]
+    ):
         for key in there.keys() & here.keys() - {key for key in there if key.startswith("?")}:
             for original, copy in zip(there[key], here[key], strict=True):
                 assert copy["Time"] <= original["Time"]
                 copy |= {field: original[field] for field in ("Time", "LastModified") if field in original}
+                if original.get("ContentType") == "application/octet-stream":
+                    copy["ContentType"] = original["ContentType"]
     assert sorted(there) == sorted(here), (sorted(there), sorted(here))
     for key in there:
         assert there[key] == here[key], (bucket, key, there[key], here[key])
@@ -63,7 +76,10 @@ def put_in_parts(source, bucket, key, sizes, **checksum):
     parts = []
     for number, size in enumerate(sizes, 1):
         part = source.upload_part(**name, PartNumber=number, Body=dice.randbytes(size), **checksum)
-        parts.append({field: part[field] for field in ["ETag", *["ChecksumSHA256"] * len(checksum)] if field in part} | {"PartNumber": number})
+        parts.append(
+            {field: part[field] for field in ["ETag", *["ChecksumSHA256"] * len(checksum)] if field in part}
+            | {"PartNumber": number}
+        )
     source.complete_multipart_upload(**name, MultipartUpload={"Parts": parts})
 
 
@@ -94,8 +110,13 @@ def change(source, bucket, count, is_versioned=False, is_locked=False):
             }
             extras = {field: value for field, value in extras.items() if dice.random() < 0.4}
             if is_locked and dice.random() < 0.5:
-                extras |= {"ObjectLockMode": dice.choice(["COMPLIANCE", "GOVERNANCE"]), "ObjectLockRetainUntilDate": IN_A_DAY}
-            source.put_object(**name, Body=dice.randbytes(dice.choice([0, 5, 70_000])), ContentType="text/plain", **extras)
+                extras |= {
+                    "ObjectLockMode": dice.choice(["COMPLIANCE", "GOVERNANCE"]),
+                    "ObjectLockRetainUntilDate": IN_A_DAY,
+                }
+            source.put_object(
+                **name, Body=dice.randbytes(dice.choice([0, 5, 70_000])), ContentType="text/plain", **extras
+            )
 
 
 def set_versioning(source, bucket, status):
@@ -176,7 +197,13 @@ def seaweedfs():
     # It lists a directory before its longer siblings, and the null version last.
     source.create_bucket(Bucket="order")
     set_versioning(source, "order", "Enabled")
-    keys = [f"logs/{number:04}" for number in range(1010)] + ["logs.txt", "logs-old/x", "report", "report-1", "report.pdf"]
+    keys = [f"logs/{number:04}" for number in range(1010)] + [
+        "logs.txt",
+        "logs-old/x",
+        "report",
+        "report-1",
+        "report.pdf",
+    ]
     for key in keys:
         source.put_object(Bucket="order", Key=key, Body=b"")
     set_versioning(source, "order", "Suspended")
@@ -221,8 +248,14 @@ def findings():
     leaving = source.head_object(Bucket="odd", Key="leaves")["VersionId"]
     source.delete_object(Bucket="odd", Key="leaves", VersionId=leaving)
     found = run("odd", "--apply", "--allow-public", "--final", code=8)[1]
-    assert found[policy].startswith("public") and found["leaves"].startswith("gone") and "written in Gabion" in found["mine"]
-    assert anonymous() == 200 and gateway.get_bucket_lifecycle_configuration(Bucket="odd")["Rules"] == LIFECYCLE["Rules"]
+    assert (
+        found[policy].startswith("public")
+        and found["leaves"].startswith("gone")
+        and "written in Gabion" in found["mine"]
+    )
+    assert (
+        anonymous() == 200 and gateway.get_bucket_lifecycle_configuration(Bucket="odd")["Rules"] == LIFECYCLE["Rules"]
+    )
     assert refusal(gateway.head_object, Bucket="odd", Key="leaves") is None
     run("odd", "--apply", "--allow-public", "--delete", code=8)
     assert refusal(gateway.head_object, Bucket="odd", Key="leaves") == 404
@@ -329,7 +362,9 @@ def faults():
     BadSource.hook = staticmethod(lambda path: changes.pop(path, lambda: None)())
     write_credentials(("expired", "expired"))
     totals, found = run("flaky", "--apply", port=port)
-    assert not changes and found == {} and totals["unchanged"] >= stored and totals["unchanged"] + totals["copied"] == 30
+    assert (
+        not changes and found == {} and totals["unchanged"] >= stored and totals["unchanged"] + totals["copied"] == 30
+    )
     assert_alike(source, "flaky")
 
 

@@ -23,8 +23,13 @@ def free_port():
         return server.getsockname()[1]
 
 
-def client(endpoint, key):
-    config = Config(signature_version="s3v4", retries={"total_max_attempts": 1}, s3={"addressing_style": "path"}, read_timeout=300)
+def client(endpoint, key, attempts=1):
+    config = Config(
+        signature_version="s3v4",
+        retries={"total_max_attempts": attempts},
+        s3={"addressing_style": "path"},
+        read_timeout=300,
+    )
     session = boto3.Session(*key, region_name="us-east-1")
     return session.client("s3", endpoint_url=endpoint, config=config)
 
@@ -48,7 +53,8 @@ def start(words, **variables):
             if not store.list_buckets()["Buckets"]:
                 store.create_bucket(Bucket="ready")
             store.put_object(Bucket="ready", Key="ready", Body=bytes(1 << 20))
-            return store
+            # SeaweedFS can fail a request while it creates the volumes of a new bucket.
+            return client(store.meta.endpoint_url, KEY, attempts=8)
         except (BotoCoreError, ClientError):
             time.sleep(0.1)
     with open("store.log") as log:
@@ -67,7 +73,7 @@ def seaweedfs():
     words = ["weed", "server", "-dir=data", f"-ip={HOST}", f"-ip.bind={HOST}", "-s3", "-s3.config=identities.json"]
     words += [f"-s3.port={PORT}", f"-s3.port.grpc={free_port()}", "-s3.port.iceberg=0", "-master.telemetry=false"]
     words += [f"-{part}.port{kind}={free_port()}" for part in ("master", "volume", "filer") for kind in ("", ".grpc")]
-    words += ["-master.volumeSizeLimitMB=64", "-volume.max=100", "-volume.minFreeSpace=0", "-master.raftHashicorp"]
+    words += ["-master.volumeSizeLimitMB=64", "-volume.max=200", "-volume.minFreeSpace=0", "-master.raftHashicorp"]
     return start([*words, "-filer.localSocket=filer.socket", "-s3.localSocket=s3.socket"])
 
 
@@ -82,7 +88,14 @@ def optional(call, field, **arguments):
 def describe_version(store, bucket, listed):
     name = {"Bucket": bucket, "Key": listed["Key"], "VersionId": listed["VersionId"]}
     read = store.get_object(**name, ChecksumMode="ENABLED")
-    fields = ["CacheControl", "ContentDisposition", "ContentEncoding", "ContentLanguage", "ContentType", "ExpiresString"]
+    fields = [
+        "CacheControl",
+        "ContentDisposition",
+        "ContentEncoding",
+        "ContentLanguage",
+        "ContentType",
+        "ExpiresString",
+    ]
     fields += ["ChecksumCRC32", "ChecksumCRC32C", "ChecksumSHA1", "ChecksumSHA256", "ETag", "LastModified"]
     fields += ["ObjectLockMode", "ObjectLockRetainUntilDate"]
     return {field: read.get(field) for field in fields} | {
@@ -107,12 +120,21 @@ def describe(store, bucket):
     }
     # boto3 puts versions and delete markers into two lists, so only pages of one entry show their order.
     # SeaweedFS skips keys between such pages, so each key is listed by itself.
-    everything, paginate = store.list_object_versions(Bucket=bucket), store.get_paginator("list_object_versions").paginate
+    everything, paginate = (
+        store.list_object_versions(Bucket=bucket),
+        store.get_paginator("list_object_versions").paginate,
+    )
     keys = {listed["Key"] for listed in everything.get("Versions", []) + everything.get("DeleteMarkers", [])}
-    for page in (page for key in keys for page in paginate(Bucket=bucket, Prefix=key, PaginationConfig={"PageSize": 1})):
+    for page in (
+        page for key in keys for page in paginate(Bucket=bucket, Prefix=key, PaginationConfig={"PageSize": 1})
+    ):
         for listed in page.get("Versions", []) + page.get("DeleteMarkers", []):
             time_of = listed["LastModified"] if seen["?versioning"] else listed["LastModified"].replace(microsecond=0)
-            version = {"Id": listed["VersionId"], "IsLatest": listed["IsLatest"] and listed["Key"] not in seen, "Time": time_of}
+            version = {
+                "Id": listed["VersionId"],
+                "IsLatest": listed["IsLatest"] and listed["Key"] not in seen,
+                "Time": time_of,
+            }
             version |= describe_version(store, bucket, listed) if "ETag" in listed else {}
             seen.setdefault(listed["Key"], []).append(version)
     return seen

@@ -10,9 +10,11 @@ use gabion_client::versions::{Governance, VERSIONS_DIRECTORY, archived_path};
 use gabion_client::{AttributeFilter, FsPath, Metadata, Precondition};
 use gabion_protocol::messages::master::VERSION_SEPARATOR;
 
+use super::context::Import;
 use super::plan::{self, Listed, NULL};
 use super::report::Finding;
-use super::{Import, Outcome, Trouble, version};
+use super::trouble::{Outcome, Trouble};
+use super::version;
 use crate::access::acl;
 use crate::objects::{attributes, imported, versions};
 use crate::store::{self, Object};

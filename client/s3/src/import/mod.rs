@@ -21,6 +21,7 @@
 //! * Memory does not depend on the number of keys.
 
 mod args;
+mod context;
 mod digests;
 mod key;
 mod missed;
@@ -28,93 +29,30 @@ mod plan;
 mod report;
 mod settings;
 mod source;
+mod trouble;
 mod version;
 mod walk;
 
 use std::sync::Arc;
 
 use gabion_client::terminal::Failure;
-use gabion_client::{Client, Error, ErrorCode, Ino};
+use gabion_client::{Client, ErrorCode};
 use gabion_protocol::Feature;
-use s3s::S3Error;
 use tokio::sync::Semaphore;
 
 pub(crate) use args::Arguments;
+use context::Import;
 use report::Report;
 use source::Source;
+use trouble::Trouble;
 
 use crate::objects::hashing::HashThreads;
-use crate::store::{Bucket, Store};
+use crate::store::Store;
 
 /// The memory for bytes that have been fetched, and not yet handed to the client.
 const FETCHED_BYTES_MAX: usize = 128 << 20;
 /// The memory for bytes on their way to the chunkservers.
 const SENT_BYTES_MAX: u64 = 128 << 20;
-
-/// Why a key or a setting was not copied.
-#[derive(Debug)]
-enum Trouble {
-    /// It has changed on one side since it was listed.
-    Changed,
-    /// The reason, which concerns nothing else.
-    Refused(String),
-    /// The import cannot continue.
-    Fatal(Failure),
-}
-
-type Outcome<T = ()> = Result<T, Trouble>;
-
-impl From<Error> for Trouble {
-    fn from(error: Error) -> Self {
-        let (code, concerns_all) = (error.code(), error.is_out_of_space() || error.is_permission_denied());
-        match Failure::from(error) {
-            failure if concerns_all || failure.concerns_all() => Self::Fatal(failure),
-            _ if code == ErrorCode::PreconditionFailed => Self::Changed,
-            failure => Self::Refused(failure.line()),
-        }
-    }
-}
-
-impl From<S3Error> for Trouble {
-    fn from(error: S3Error) -> Self {
-        Self::Refused(
-            error
-                .message()
-                .unwrap_or_else(|| error.code().as_str())
-                .trim_end_matches('.')
-                .to_owned(),
-        )
-    }
-}
-
-impl Trouble {
-    /// Returns the failure of a step without which the import cannot continue.
-    fn into_failure(self, what: &str) -> Failure {
-        let help = "correct this, and run the command again; it continues where it has stopped";
-        match self {
-            Self::Changed => Failure::code(
-                ErrorCode::Conflict,
-                format!("cannot {what}: it has changed meanwhile"),
-                help,
-            ),
-            Self::Refused(why) => Failure::code(ErrorCode::InvalidArgument, format!("cannot {what}: {why}"), help),
-            Self::Fatal(failure) => failure,
-        }
-    }
-}
-
-/// One run.
-struct Import {
-    options: Arguments,
-    source: Source,
-    /// The target. In a dry run, it need not exist.
-    bucket: Bucket,
-    directory: Option<Ino>,
-    report: Arc<Report>,
-    /// One permit for each byte of [`FETCHED_BYTES_MAX`].
-    memory: Semaphore,
-    threads: HashThreads,
-}
 
 /// Imports a bucket, or describes that.
 pub(crate) async fn run(options: Arguments) -> Result<(), Failure> {

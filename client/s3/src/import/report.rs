@@ -14,7 +14,7 @@ use serde::Serialize;
 use serde_json::json;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::Arguments;
+use super::args::Arguments;
 
 const PROGRESS_PERIOD: Duration = Duration::from_secs(5);
 

@@ -11,9 +11,10 @@ use gabion_client::terminal::Failure;
 use gabion_client::versions::{VersionChange, Versioning};
 use gabion_client::{AttributeChange, AttributeFilter, ChangeOptions, Metadata};
 
+use super::context::Import;
 use super::report::Finding;
 use super::source::objects::parse_acl;
-use super::{Import, Outcome, Trouble};
+use super::trouble::{Outcome, Trouble};
 use crate::access::acl::{Acl, Ownership, PUBLIC_READ};
 use crate::access::keys::KeyStore;
 use crate::documents::xml_tree::Element;

@@ -15,11 +15,12 @@ use gabion_protocol::process::wall_ms;
 use hyper::HeaderMap;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::context::Import;
 use super::digests::{Digester, Expected, Verdict};
 use super::plan::{Listed, NULL, can_keep};
 use super::report::Finding;
 use super::source::objects::Original;
-use super::{Import, Outcome, Trouble};
+use super::trouble::{Outcome, Trouble};
 use crate::access::acl::{self, Acl, Place};
 use crate::http::headers::header;
 use crate::objects::checksums::{Checksum, Digests};
@@ -286,7 +287,7 @@ async fn store_file(
         .replace(true)
         .parents(true)
         .length_hint(original.length);
-    let (client, mut previous) = (object.bucket.client.without_symlinks(), None);
+    let (client, mut previous) = (&object.bucket.without_symlinks, None);
     for _ in 0..3 {
         let mut pieces = match fetched.take() {
             Some(bytes) => stream::iter([Ok(bytes)]).boxed(),

@@ -15,11 +15,12 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::context::Import;
 use super::key::{self, STORED_ATTRIBUTES};
 use super::missed::Difference;
 use super::report::Finding;
 use super::source::listing::VERSIONS_MAX;
-use super::{Import, Outcome, Trouble};
+use super::trouble::{Outcome, Trouble};
 use crate::objects::imported;
 use crate::operations::listing;
 

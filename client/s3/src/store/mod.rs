@@ -58,7 +58,7 @@ pub(crate) struct Store {
 pub(crate) struct Bucket {
     pub(crate) client: Client,
     /// The client for commands that have no option to refuse symlinks.
-    without_symlinks: Client,
+    pub(crate) without_symlinks: Client,
     pub(crate) name: String,
     pub(crate) path: FsPath,
     /// The directory of its multipart uploads.

@@ -27,8 +27,8 @@ use crate::key::{Body, InodeKey, KeptOpenKey, TrashKey};
 use crate::posix::{exchange, hard_links, new_files, sharing};
 use crate::read;
 use crate::rows::RowsError;
+use crate::tx::Original;
 use crate::tx::{ApplyError, Tx, at_most, if_allowed};
-use crate::versions::imports::Original;
 use crate::versions::{actions, slot};
 
 /// The place of an edit.

@@ -9,14 +9,7 @@ use gabion_protocol::messages::master::AttributeChange;
 use super::slot::Slot;
 use crate::access::inodes;
 use crate::commands::reply::VersionRefusal;
-use crate::tx::{ApplyError, Tx};
-
-/// What an edit says about the original of the version that it creates.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Original {
-    pub(super) created_ms: i64,
-    pub(super) is_null: bool,
-}
+use crate::tx::{ApplyError, Original, Tx};
 
 impl Original {
     /// Returns the original that the `changes` of an edit describe, if there is one.

@@ -8,7 +8,7 @@ use gabion_client::{AttributeChange, Ino, Metadata};
 
 use super::{ATTRIBUTE, Acl, PUBLIC_READ};
 use crate::access::records::{self, Stamps};
-use crate::objects::{attributes, versions};
+use crate::objects::attributes;
 
 /// The inode of a bucket's directory, a slash, and the key of an object.
 #[derive(Debug)]
@@ -22,7 +22,7 @@ impl Place {
     /// Returns the ACL that `object` has at this place. It must have been read with [`records::filter`].
     pub(crate) fn acl_of(&self, object: &Metadata, stamps: &Stamps) -> Acl {
         match records::find(object, ATTRIBUTE) {
-            _ if versions::info(object).is_old => Acl::Private,
+            _ if object.version_info().is_some_and(|version| version.is_old) => Acl::Private,
             Some(record) if record != self.0.as_bytes() => Acl::Private,
             _ if !stamps.has_stayed(object, ATTRIBUTE) => Acl::Private,
             _ => Acl::claimed_by(object),

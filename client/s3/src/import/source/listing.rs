@@ -8,7 +8,7 @@ use super::{Call, Product, Source};
 use crate::documents::xml_tree::Element;
 use crate::http::headers::header;
 use crate::import::plan::{Listed, NULL};
-use crate::import::{Outcome, Trouble};
+use crate::import::trouble::{Outcome, Trouble};
 
 /// The most versions of one key. They are held in memory together.
 pub(in crate::import) const VERSIONS_MAX: usize = 100_000;

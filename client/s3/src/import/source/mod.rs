@@ -22,7 +22,8 @@ use reqsign_aws_v4::{Credential, DefaultCredentialProvider, EMPTY_STRING_SHA256,
 use reqsign_core::{Context, OsEnv, Signer};
 use reqwest::Url;
 
-use super::{Arguments, Outcome, Trouble};
+use super::args::Arguments;
+use super::trouble::{Outcome, Trouble};
 use crate::command::args::DEFAULT_REGION;
 use crate::documents::xml_tree::Element;
 use crate::http::headers::header;

@@ -14,7 +14,7 @@ use super::{Answer, Call, Source};
 use crate::access::acl::Acl;
 use crate::documents::xml_tree::Element;
 use crate::http::headers::header;
-use crate::import::{Outcome, Trouble};
+use crate::import::trouble::{Outcome, Trouble};
 use crate::objects::part_sizes::PARTS_MAX;
 use crate::settings;
 
