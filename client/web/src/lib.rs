@@ -20,6 +20,7 @@
 //! * An upload appears whole or not at all.
 
 mod args;
+mod console;
 mod files;
 mod http;
 mod links;

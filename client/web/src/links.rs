@@ -8,10 +8,10 @@ use gabion_protocol::process::wall_ms;
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 
+use crate::console::Console;
 use crate::files::{Files, Found};
 use crate::problem::{Problem, Result, if_present};
 use crate::records::random_token;
-use crate::serve::Console;
 use crate::sign_in::people::Person;
 
 /// The longest life of a link. The provider is not asked about its creator meanwhile.

@@ -10,13 +10,13 @@ use hyper::{Method, StatusCode};
 use percent_encoding::percent_decode_str;
 use serde_json::json;
 
+use crate::console::Console;
 use crate::files::upload::RESUMABLE_BYTES;
 use crate::files::{Files, Source};
 use crate::http::request::Request;
 use crate::http::response::{self, Response, encoded, url};
 use crate::pages::{self, Frame};
 use crate::problem::{Problem, Result};
-use crate::serve::Console;
 
 pub(crate) async fn respond(console: Arc<Console>, request: hyper::Request<Incoming>) -> Response {
     let (mut request, mut visitor) = (Request::new(request), None);

@@ -12,23 +12,14 @@ use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::args::Arguments;
+use crate::console::{Console, Method};
 use crate::http::server;
 use crate::records::{Records, random_token};
+use crate::sign_in::CALLBACK;
 use crate::sign_in::people::People;
 use crate::sign_in::provider::Provider;
-use crate::sign_in::{CALLBACK, Method};
 
 const STATE_NAME: &str = ".web";
-
-/// What all requests share.
-pub(crate) struct Console {
-    pub(crate) method: Method,
-    pub(crate) people: People,
-    pub(crate) records: Records,
-    /// The scheme, host and port at which browsers reach the console, if the operator has named them.
-    pub(crate) origin: Option<String>,
-    pub(crate) is_https: bool,
-}
 
 pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     process::raise_file_limit();

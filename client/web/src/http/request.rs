@@ -11,9 +11,10 @@ use hyper::header::COOKIE;
 use hyper::http::request::Parts;
 use percent_encoding::percent_decode_str;
 
-use super::server::SILENCE_MAX;
 use crate::problem::{Problem, Result};
 
+/// How long a browser may be silent, or leave a response unread.
+pub(crate) const SILENCE_MAX: std::time::Duration = std::time::Duration::from_secs(60);
 /// The longest form. It has room for a whole page of the longest names.
 const FORM_BYTES_MAX: usize = 256 << 10;
 

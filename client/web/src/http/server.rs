@@ -15,11 +15,10 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::request::SILENCE_MAX;
+use crate::console::Console;
 use crate::routes;
-use crate::serve::Console;
 
-/// How long a browser may be silent, or leave a response unread.
-pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(60);
 const HEADERS_TIME_MAX: Duration = Duration::from_secs(20);
 const CONNECTIONS_MAX: usize = 2048;
 const BUFFER_BYTES: usize = 256 << 10;

@@ -11,16 +11,15 @@ use std::sync::LazyLock;
 use gabion_client::ErrorCode;
 use gabion_protocol::process::wall_ms;
 use hyper::StatusCode;
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq as _;
 
+use crate::console::{Console, Method};
 use crate::files::Files;
 use crate::http::request::Request;
 use crate::http::response::{self, Response};
 use crate::problem::{Problem, Result};
 use crate::records::random_token;
-use crate::serve::Console;
 use people::Person;
 use provider::{Attempt, Confirmed, Provider};
 
@@ -35,13 +34,6 @@ const RETURN_BYTES_MAX: usize = 2000;
 
 /// Seals the cookie of the one-time address. Browsers send that to every port of this machine, so it must end with this process.
 static THIS_RUN: LazyLock<String> = LazyLock::new(random_token);
-
-/// How people get in.
-pub(crate) enum Method {
-    /// With this code, until it has been used.
-    Code(Mutex<Option<String>>),
-    Provider(Box<Provider>),
-}
 
 #[derive(Serialize, Deserialize)]
 struct Session {
