@@ -12,6 +12,9 @@ const FOLDERS: [&str; 6] = ["master", "chunkserver", "client", "protocol", "ops"
 const FOREIGN: &[&str] = &[
     // An argument of Terraform's AWS provider.
     "transition_default_minimum_object_size",
+    // Settings of nginx.
+    "client_max_body_size",
+    "proxy_request_buffering",
     // Settings of FUSE and of Kubernetes.
     "ReadOnlyMany",
     "hostUsers",

@@ -8,6 +8,7 @@ use rustix::io::Errno;
 use crate::cluster;
 use crate::faults::choose;
 use crate::known::{self, Breach};
+use crate::operators::upgrade;
 use crate::tree::doors::library;
 use crate::tree::feature::Feature;
 use crate::tree::model::call::Action;
@@ -38,7 +39,13 @@ impl Feature for Grants {
             Some(guest) if guest.right.is_some() && one_in(4) => return guest.revoke(tree).await,
             Some(guest) => guest,
             None => {
-                let name = format!("guest{}", next_number());
+                // Some guests are people whom the key `team` has signed in, as the web console does.
+                let issuer = if !upgrade::is_pending() && one_in(2) {
+                    "team/"
+                } else {
+                    ""
+                };
+                let name = format!("{issuer}guest{}", next_number());
                 Guest {
                     client: connect(cluster::client_config(Role::Client, &name)).await,
                     name,
