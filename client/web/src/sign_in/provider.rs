@@ -365,7 +365,7 @@ mod tests {
         let read =
             |claims: Value, groups| person(claims.as_object().unwrap(), "email", groups).map(|person| person.groups);
         for (groups, name) in [
-            (json!({"groups": ["/lab"]}), "groups"),
+            (json!({"groups": ["lab"]}), "groups"),
             (json!({"groups": "lab"}), "groups"),
             (json!({"realm_access": {"roles": ["lab"]}}), "realm_access.roles"),
             (
@@ -377,6 +377,8 @@ mod tests {
             claims["email"] = "ann@example.net".into();
             assert_eq!(read(claims, name).unwrap(), ["lab"], "{name}");
         }
+        let as_path = json!({"email": "ann@example.net", "groups": ["/lab"]});
+        assert_eq!(read(as_path, "groups").unwrap(), ["lab", "/lab"]);
         assert!(read(json!({"email": "ann@example.net", "email_verified": false}), "groups").is_err());
         assert!(
             read(json!({"sub": "1"}), "groups")
