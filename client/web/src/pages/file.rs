@@ -80,7 +80,7 @@ pub(super) fn media(name: &str, source: &str) -> Option<Markup> {
     })
 }
 
-/// Returns the path that the `target` of the symlink at `path` spells. Opening it checks the permissions anew.
+/// Returns the path to which the symlink at `path` points with its `target`. Opening that path checks the permissions again.
 fn destination(path: &FsPath, target: &str) -> FsPath {
     let parent = |path: FsPath| path.parent_and_name().map_or_else(FsPath::root, |(parent, _)| parent);
     let start = if target.starts_with('/') {
