@@ -240,7 +240,8 @@ checks! {
         "Find out where the replicas came from. If they are safe to delete, run `gabion admin inventory accept`.";
     RESTORE_OPEN: Warning, exit EXIT_WARNING, grace 0,
         "The masters were restored, but `gabion admin restore finish` has not been run yet.",
-        "The cluster is working, but it does not delete any chunks, so removing files does not free space.",
+        "The cluster is working, but it does not delete any chunks, so removing files does not free space. Schedules take \
+         no snapshots.",
         "Check for missing files, salvage the files that were written after the backup, and then run `gabion admin \
          restore finish`.";
     BACKUP_OLD: Warning, exit EXIT_WARNING, grace 0,

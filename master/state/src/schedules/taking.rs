@@ -7,6 +7,7 @@ use crate::cluster::retention_limit;
 use crate::key::{self, Deadline, Key as _, Now, ScheduleKey, SnapshotDeadlines, SnapshotKey};
 use crate::lookup;
 use crate::namespace::{displacement, snapshots};
+use crate::recovery::restored;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx};
 use crate::write_back::conflicts;
@@ -39,6 +40,10 @@ pub fn overdue(rows: &dyn Rows, wall_ms: i64) -> Result<Vec<Ino>, RowsError> {
 }
 
 fn late_by(rows: &dyn Rows, wall_ms: i64, ms: u64) -> Result<Vec<Ino>, RowsError> {
+    // Restored files may have lost their chunks. A locked snapshot of them would keep the operator from removing them.
+    if restored::is_open(rows)? {
+        return Ok(Vec::new());
+    }
     let (state, mut found) = (lookup::now(rows)?, Vec::new());
     for (ScheduleKey(directory), schedule) in key::scan_prefix::<ScheduleKey>(rows, ScheduleKey::ALL, usize::MAX)? {
         let is_late = schedule

@@ -6,6 +6,7 @@ use gabion_protocol::access::Right;
 use gabion_protocol::health::EventsFrom;
 use gabion_protocol::limits::{SCHEDULED_SNAPSHOTS_MAX, SNAPSHOT_MS_MAX};
 use gabion_protocol::messages::master::{LockEnd, Period, ScheduleRule, SnapshotChange};
+use gabion_state::recovery::RecoveryStep;
 use gabion_state::schedules::{ScheduleStep, due, expired, overdue};
 
 use super::*;
@@ -380,4 +381,26 @@ fn a_schedule_is_displaced_until_its_path_has_one_or_it_is_set_again() {
         world.run(set(settled, &[HOURLY])).unwrap();
         assert!(displaced(&world).is_empty());
     }
+}
+
+#[test]
+fn a_schedule_waits_until_a_restore_of_the_masters_is_finished() {
+    let mut world = World::new();
+    world.schedule(&[ScheduleRule { locked: true, ..HOURLY }]).unwrap();
+    world.work();
+    let recover = |world: &mut World, step| world.machine.apply(&Command::Recovery(step)).0.unwrap();
+    let restore = RecoveryStep::Restore {
+        timeline: Timeline(40_000_000),
+        restored_ms: world.wall_ms,
+        state_of_ms: Some(world.wall_ms),
+    };
+    recover(&mut world, restore);
+    world.work_for(2 * HOUR);
+    assert_eq!(world.dates(), "02-01-1020");
+    assert_eq!(overdue(&world.machine.rows, world.wall_ms).unwrap(), []);
+
+    recover(&mut world, RecoveryStep::Finish);
+    world.work();
+    assert_eq!(world.dates(), "02-01-1020 02-01-1220");
+    world.machine.check();
 }
