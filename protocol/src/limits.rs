@@ -87,7 +87,7 @@ pub const LISTED_SNAPSHOTS_MAX: usize = 1000;
 pub const SCHEDULED_SNAPSHOTS_MAX: usize = 10_000;
 /// Rules in one schedule.
 pub const SCHEDULE_RULES_MAX: usize = 8;
-/// The shortest period of a schedule. Each snapshot suspends write-back in its directory for half a minute.
+/// The shortest period of a schedule. Each snapshot suspends write-back in its directory for a few seconds.
 pub const SCHEDULE_MINUTES_MIN: u32 = 5;
 /// The longest lock, lifetime or period of a snapshot: ten years. A mistaken lock cannot be undone.
 pub const SNAPSHOT_MS_MAX: u64 = 3653 * 86_400_000;

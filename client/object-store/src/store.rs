@@ -47,7 +47,7 @@ const GAP_BYTES_MAX: u64 = 64 << 10;
 /// * Listings are in the byte order of the keys, and show every write that has returned.
 /// * Deleting an object that does not exist succeeds, as in S3.
 /// * Keys are paths of files: `a` cannot exist beside `a/b`, and a name has at most 255 bytes.
-/// * There are no versions of objects. A store whose root is in a snapshot reads what was there then.
+/// * This adapter cannot read old versions of objects. A store whose root is in a snapshot reads what was there then.
 #[derive(Debug, Clone)]
 pub struct GabionStore {
     pub(crate) client: Client,
@@ -245,7 +245,7 @@ impl ObjectStore for GabionStore {
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
         if options.version.is_some() {
             return Err(convert::not_supported(
-                "Gabion does not support object versions; use directory snapshots instead",
+                "this adapter cannot read object versions; use a snapshot, or the S3 gateway",
             ));
         }
         let (reader, file) = if options.head {
