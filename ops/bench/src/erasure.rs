@@ -138,8 +138,6 @@ impl Run<'_> {
             seconds[0].push(size as f64 / self.heal(path).await?);
             seconds[1].push(self.encode(path).await?);
             if cycle == 0 {
-                let is_reclaimed = async || Ok(operator.reclaimable().await? == Some(0));
-                WORK.until("the replicas are reclaimed", is_reclaimed).await?;
                 stored = self.disk_bytes().await?;
             }
             seconds[2].push(size as f64 / self.heal(path).await?);
@@ -170,8 +168,9 @@ impl Run<'_> {
         Ok(path)
     }
 
-    /// Has the file `path` encoded, and returns how many seconds that took.
+    /// Has the file `path` encoded, and returns how many seconds that took. It also waits until the replicas have been deleted.
     async fn encode(&self, path: &FsPath) -> Result<f64> {
+        let (_, extents) = self.client.locate(path).await?;
         let (operator, began) = (self.client.operator(), Instant::now());
         operator
             .set_erasure_policy(&directory_of(path)?, Some(self.arguments.scheme), Duration::ZERO, false)
@@ -186,6 +185,10 @@ impl Run<'_> {
             operator.erasure_usage(path).await?.1.encoded > 0,
             "{path} was not encoded; see `gabion ec status`"
         );
+        for extent in &extents {
+            let is_dropped = async || Ok(operator.chunk(extent.chunk).await?.replicas.is_empty());
+            WORK.until("the replicas are dropped", is_dropped).await?;
+        }
         Ok(seconds)
     }
 
@@ -202,15 +205,9 @@ impl Run<'_> {
         // The machine's speed drifts, so the two phases alternate.
         let alternating = async {
             for path in &paths {
-                let (_, extents) = self.client.locate(path).await?;
                 load.run_phase(IDLE).await;
                 load.enter("a file is encoded");
                 self.encode(path).await?;
-                // The replicas are deleted after the commit, which costs the clients too.
-                for extent in &extents {
-                    let is_dropped = async || Ok(self.client.operator().chunk(extent.chunk).await?.replicas.is_empty());
-                    WORK.until("the replicas are dropped", is_dropped).await?;
-                }
             }
             anyhow::Ok(())
         };
