@@ -23,6 +23,7 @@ INTERFACES = {"mount": "through a mount", "s3": "through S3"}
 HEADLINES = {
     "write 512 MiB": "write 512 MiB",
     "read 512 MiB": "read 512 MiB",
+    "write and fsync 1,000 files of 4 KiB, 16 at a time": "fsync 1,000 × 4 KiB",
     "tar -x of 1,000 source files": "tar -x, 1,000 files",
     "ls -lR": "ls -lR",
     "grep -r": "grep -r",
@@ -76,8 +77,8 @@ def tables(results: Results) -> str:
     cells = [rounds for workloads in results.values() for row in workloads.values() for rounds in row.values()]
     spreads = [max(rounds) / min(rounds) for rounds in cells]
     parts.append(
-        f"For half of these figures, the slowest round took at most {statistics.median(spreads):.2f} times as long as the "
-        f"fastest.\nFor nine in ten, that ratio is at most {statistics.quantiles(spreads, n=10)[-1]:.1f}.\n"
+        f"A figure's slowest round typically took {statistics.median(spreads):.1f} times as long as its fastest, "
+        f"and at worst {max(spreads):.1f} times.\n"
     )
     return "\n" + "\n".join(parts) + "\n"
 
