@@ -94,10 +94,10 @@ need_manual_tools() {
 }
 
 need_mount_tools() {
-  { have python3 && have rsync && have sqlite3 && have vim && have make; } || install_packages 'for the mount tests' \
-    'python3 rsync sqlite3 vim make' 'python3 rsync sqlite vim make' 'python rsync sqlite vim make' \
-    'python3 rsync sqlite3 vim make' 'python3 rsync sqlite vim make' \
-    || say "note: python3, rsync, sqlite3, vim or make is missing; the tests that need them will be skipped"
+  { have python3 && have rsync && have sqlite3 && have vim && have make && have setfacl; } || install_packages 'for the mount tests' \
+    'python3 rsync sqlite3 vim make acl' 'python3 rsync sqlite vim make acl' 'python rsync sqlite vim make acl' \
+    'python3 rsync sqlite3 vim make acl' 'python3 rsync sqlite vim make acl' \
+    || say "note: python3, rsync, sqlite3, vim, make or setfacl is missing; the tests that need them will be skipped"
 }
 
 # need_mount_exercisers DIR: installs the programs of the mount's long tests into DIR, unless the machine has them.
