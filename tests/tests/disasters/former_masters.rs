@@ -6,7 +6,7 @@ use gabion_tests::files::assert_right;
 use gabion_tests::{Cluster, DEADLINE, MIB};
 
 use super::procedure::Procedure;
-use super::{back_up, copy, kill_masters, plan, restore, upload};
+use super::{back_up, copy, elect, kill_masters, plan, restore, upload};
 
 /// Returns how a client reaches only `masters`.
 fn access_to(cluster: &Cluster, masters: &[&str]) -> Access {
@@ -42,7 +42,7 @@ fn assert_gave_up(change: Outcome) {
 fn former_masters_stop_when_they_meet_the_restored_one() {
     let mut cluster = plan().start();
     let file = upload(&cluster, "/f", 100);
-    cluster.make_leader("m1");
+    elect(&cluster, "m1");
     cluster.kill("m1");
     let own = cluster.node("m1").dir.clone();
     restore(&cluster, "m1", &own)
@@ -80,7 +80,7 @@ fn former_masters_stop_when_they_meet_the_restored_one() {
 fn former_masters_that_never_meet_the_restored_one_accept_nothing() {
     let mut cluster = plan().start();
     let file = upload(&cluster, "/f", 100);
-    cluster.make_leader("m1");
+    elect(&cluster, "m1");
     kill_masters(&mut cluster);
     let restored = cluster.prepare_joining_master();
     restore(&cluster, &restored, &cluster.node("m1").dir)
@@ -133,7 +133,7 @@ fn former_masters_that_never_meet_the_restored_one_accept_nothing() {
 fn masters_from_old_copies_say_so_and_can_be_restored() {
     let mut cluster = plan().start();
     let file = upload(&cluster, "/old", MIB + 1);
-    cluster.make_leader("m1");
+    elect(&cluster, "m1");
     kill_masters(&mut cluster);
     for master in cluster.masters() {
         copy(&cluster.node(&master).dir, &cluster.scratch(&master));

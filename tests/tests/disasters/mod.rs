@@ -59,6 +59,17 @@ fn restore(cluster: &Cluster, master: &str, source: &Path) -> Tool {
     restore.arg(&cluster.node(master).config).arg("--from").arg(source)
 }
 
+/// Makes `master` win a new election, so that its directory has every change that was acknowledged before.
+///
+/// Being the leader is not enough: the followers are a majority, and can commit a change before the leader has written it. But a
+/// candidate needs all committed entries to win, and it writes them before its vote.
+fn elect(cluster: &Cluster, master: &str) {
+    if cluster.wait_leader() == master {
+        cluster.make_leader(&cluster.follower());
+    }
+    cluster.make_leader(master);
+}
+
 /// Kills all masters that run.
 fn kill_masters(cluster: &mut Cluster) {
     for master in cluster.masters() {

@@ -15,7 +15,7 @@ use gabion_tests::{Cluster, DEADLINE, MIB, content, damage, released, scaled, sk
 use serde_json::Value;
 
 use super::procedure::Procedure;
-use super::{back_up, backups, copy, kill_masters, killing_strace, lose, plan, restore, upload};
+use super::{back_up, backups, copy, elect, kill_masters, killing_strace, lose, plan, restore, upload};
 
 const PAGE: &str = "recover/disasters.md";
 
@@ -173,7 +173,8 @@ fn a_restore_that_is_killed_at_any_step_can_be_completed() {
     }
     let mut cluster = plan().start();
     let files = [upload(&cluster, "/a", 100), upload(&cluster, "/b", MIB)];
-    let survivor = cluster.wait_leader();
+    let survivor = cluster.follower();
+    elect(&cluster, &survivor);
     cluster.kill_all();
     let (dir, original) = (cluster.node(&survivor).dir.clone(), cluster.scratch("original"));
     std::fs::remove_file(dir.join("reserve")).unwrap();
