@@ -19,6 +19,15 @@ skip_step() { printf 'skipped: %s: %s\n' "$1" "$2" | tee -a "$log" >&2; }
 # section TITLE LINES: prints both, unless there are no lines.
 section() { [ -z "$2" ] || say $'\n'"$1:"$'\n'"$2"; }
 
+# Prints the beginning of the first panic of each of the first three failed tests. A test's own output is far up in a long log,
+# and continuous integration may keep only the end.
+first_panics() {
+  awk '/^---- .* stdout ----$/ {wanted = ++tests <= 3; left = 0}
+    wanted && /^thread .* panicked at / {wanted = 0; left = 30}
+    /^(stack backtrace:|failures:)$/ {left = 0}
+    left && NF {left--; print substr($0, 1, 200)}' "$log"
+}
+
 # Prints the report, and ends the script with the result of the run.
 conclude() {
   local passed failed ignored skips unlisted
@@ -26,6 +35,7 @@ conclude() {
     awk '{p += $1; f += $2; i += $3} END {print p + 0, f + 0, i + 0}')
   section "the slowest tests, in seconds" "$(sed -nE 's/^test (.*) \.\.\. [a-zA-Z]+ <([0-9]+\.[0-9])[0-9]*s>$/\2\t\1/p' "$log" | sort -rn | sed -n 1,20p)"
   section "steps" "$(sed -nE 's/^== (.*: (ok|FAILED) \([0-9]+ s\))$/\1/p' "$log")"
+  section "why the first tests have failed" "$(first_panics)"
   # A test program lists its failures at its end.
   section "failed tests, and how often each has failed" \
     "$(awk '/^failures:$/ {listed = 1; next} listed && /^    [^ ]+$/ {print $1; next} {listed = 0}' "$log" | sort | uniq -c | sort -rns -k 1,1)"
