@@ -175,6 +175,10 @@ features! {
         /// reserves less than a chunk.
         UploadChanges,
     }
+    6 {
+        /// The commands, fields, rows and rules that release 0.5.0 has added.
+        SafeDefaults,
+    }
 }
 
 /// Declares the constants under which release 0.2.0 has exported the levels of features.

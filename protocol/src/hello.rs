@@ -38,7 +38,7 @@ pub const LEVEL_FIRST: u32 = 1;
 
 /// The highest feature level that this program supports. No command, changed outcome or order is used before every master
 /// and chunkserver supports it.
-pub const LEVEL_MAX: u32 = 5;
+pub const LEVEL_MAX: u32 = 6;
 
 /// The first feature level that chunkservers must support too. The levels below it concern only the masters.
 pub const LEVEL_CHUNKSERVERS: u32 = 3;
