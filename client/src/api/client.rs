@@ -415,8 +415,8 @@ impl Client {
     }
 
     /// Does what [`Self::resume_upload`] does for `length` bytes that do not come from a local file. Returns a writer that continues
-    /// after the stored bytes, together with their length and CRC. If the caller's bytes do not begin with those, it must abort the
-    /// writer and call this again. Dropping the writer keeps what is stored.
+    /// after the stored bytes, together with their length and CRC. If the caller's bytes do not begin with [`FileWriter::stored`], it
+    /// must abort the writer and call this again. Dropping the writer keeps what is stored.
     ///
     /// # Errors
     /// As [`Self::create`].

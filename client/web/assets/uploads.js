@@ -3,31 +3,25 @@
 
 /** A longer file can be resumed. The console has the same number. */
 const RESUMABLE_BYTES = 16 << 20;
+/** The console returns one digest for this many stored bytes. */
+const PIECE_BYTES = 32 << 20;
 const FILES_AT_ONCE = 4;
 const ERRORS_SHOWN = 20;
 /** An upload fails after this many attempts in a row that have stored nothing new. They take about ten minutes. */
 const ATTEMPTS_MAX = 65;
 
 /** @typedef {{ path: string, file?: File }} Item A file, or else a folder, with its path below the page's folder. */
-/** @typedef {{ status: number, error?: string, offset?: number, crc?: number, existing?: { length: number, crc: number | null } }} Reply */
+/** @typedef {{ id: string, length: number }} Part The first bytes of an upload or a file on the cluster. */
+/** @typedef {{ status: number, error?: string, existing?: number, stored?: Part & { digest: string } }} Reply */
 
 /** @param {string} id */
 const element = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
 const folder = () => document.getElementById("listing")?.dataset.folder?.replace(/^\/upload|\/$/g, "");
 
-const CRC_TABLE = Int32Array.from({ length: 256 }, (_, byte) => {
-  for (let bit = 0; bit < 8; bit++) byte = byte & 1 ? 0xedb88320 ^ (byte >>> 1) : byte >>> 1;
-  return byte;
-});
-
-/** Returns the CRC-32 of a part of a file, given that of everything before it. @param {Blob} part */
-async function crc32(part, before = 0) {
-  let crc = ~before;
-  for (let at = 0; at < part.size; at += 4 << 20) {
-    const bytes = new Uint8Array(await part.slice(at, at + (4 << 20)).arrayBuffer());
-    for (let i = 0; i < bytes.length; i++) crc = CRC_TABLE[(crc ^ bytes[i]) & 255] ^ (crc >>> 8);
-  }
-  return ~crc >>> 0;
+/** Returns the SHA-256 of a part of a file. A page that is not served securely cannot compute it. @param {Blob} part */
+async function sha256(part) {
+  const digest = await crypto.subtle?.digest("SHA-256", await part.arrayBuffer());
+  return digest && btoa(String.fromCharCode(...new Uint8Array(digest)));
 }
 
 /** @param {number} bytes */
@@ -108,25 +102,24 @@ class Batch {
   async upload(path, file) {
     /** @type {Record<string, number>} */
     const query = { length: file.size, modified: file.lastModified };
-    // The beginning of the file whose checksum is known.
-    let known = { offset: 0, crc: 0 };
-    for (let attempt = 0; ; attempt++) {
+    const equal = { id: "", length: 0 };
+    for (let [attempt, furthest] = [0, 0]; ; attempt++) {
+      const isLarge = file.size > RESUMABLE_BYTES;
       /** @type {Reply} */
-      let reply = file.size > RESUMABLE_BYTES ? await this.post("prepare", path, query) : { status: 200 };
+      let reply = isLarge ? await this.compare(path, query, file, equal) : { status: 200 };
       if (reply.status === 200) {
-        const { offset = 0, crc = 0 } = reply;
-        if (offset > known.offset) attempt = 0;
-        if (offset < known.offset) known = { offset: 0, crc: 0 };
-        known = { offset, crc: await crc32(file.slice(known.offset, offset), known.crc) };
-        if (known.crc !== crc || offset > file.size) {
-          known = { offset: 0, crc: 0 };
+        if (equal.length > furthest) [attempt, furthest] = [0, equal.length];
+        if (equal.length !== (reply.stored?.length ?? 0)) {
+          equal.length = 0;
           await this.post("prepare", path, { ...query, restart: 1 });
         }
-        reply = await this.post("upload", path, { ...query, ...known }, file, known.offset);
+        reply = await this.post("upload", path, { ...query, id: equal.id, offset: equal.length }, file, equal.length);
+        if (reply.existing === file.size) reply = await this.compare(path, query, file, equal);
+        if (reply.status === 200) continue;
       }
       if (reply.status === 201) return true;
-      if (reply.existing) {
-        if (reply.existing.length === file.size && reply.existing.crc === (await crc32(file))) return true;
+      if (reply.existing !== undefined) {
+        if (reply.stored && equal.length === file.size) return true;
         if (!(await this.mayReplace(path))) return false;
         query.replace = 1;
       } else {
@@ -134,6 +127,26 @@ class Batch {
         await file.slice(0, 1).arrayBuffer();
         await this.pauseOrFail(reply, attempt);
       }
+    }
+  }
+
+  /**
+   * Compares `file` with the bytes that are stored for its path, and returns the console's last answer. `equal` holds how many of
+   * them are known to be equal, so that no piece is compared twice.
+   * @param {string} path @param {Record<string, number>} query @param {File} file @param {Part} equal
+   */
+  async compare(path, query, file, equal) {
+    for (;;) {
+      const from = equal.length;
+      const reply = await this.post("prepare", path, { ...query, from });
+      const { stored } = reply;
+      if (!stored) return reply;
+      if (stored.id !== equal.id) Object.assign(equal, { id: stored.id, length: 0 });
+      if (equal.length !== from) continue;
+      const end = Math.min(stored.length, from + PIECE_BYTES);
+      if (stored.digest !== (await sha256(file.slice(from, end)))) return reply;
+      equal.length = end;
+      if (end === stored.length) return reply;
     }
   }
 
@@ -169,7 +182,7 @@ class Batch {
 
   /**
    * Sends a request, with the bytes of `file` from `offset` on. Only `XMLHttpRequest` reports the progress of an upload.
-   * @param {string} route @param {string} path @param {Record<string, number>} query @param {File} [file] @returns {Promise<Reply>}
+   * @param {string} route @param {string} path @param {Record<string, number | string>} query @param {File} [file] @returns {Promise<Reply>}
    */
   post(route, path, query, file, offset = 0) {
     if (this.isCancelled) return Promise.resolve({ status: 0 });

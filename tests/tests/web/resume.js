@@ -51,14 +51,24 @@ main(async () => {
   assert.ok(offsets[0] === 0 && offsets[1] > 0, `${offsets}`);
   assert.ok(Buffer.from(await gabion("cat", "/large"), "latin1").equals(content));
 
-  // What is stored of another file with the same name and length does not become part of this one.
+  // What is stored of another file with the same name, length and CRC does not become part of this one.
+  const changeButKeepCrc = () => [0x41, 0x06, 0x71, 0xdb, 0x01].forEach((byte, at) => (content[at] ^= byte));
   await gabion("rm", "/large");
   faults.push([passed + LENGTH / 2, () => page.getByRole("button", { name: "Cancel" }).last().click()]);
   await page.locator("#pick-files").setInputFiles("large");
   await page.getByText("Uploaded 0 files").waitFor();
-  content[0] ^= 1;
+  changeButKeepCrc();
   fs.writeFileSync("large", content);
   await page.locator("#pick-files").setInputFiles("large");
   await page.getByText("Uploaded 1 file", { exact: true }).waitFor();
   assert.ok(Buffer.from(await gabion("cat", "/large"), "latin1").equals(content));
+
+  // A file that was sent before is recognised, and another one with its CRC is not.
+  await page.reload();
+  await page.locator("#pick-files").setInputFiles("large");
+  await page.getByText("Uploaded 1 file", { exact: true }).waitFor();
+  changeButKeepCrc();
+  fs.writeFileSync("large", content);
+  await page.locator("#pick-files").setInputFiles("large");
+  await page.locator("#conflict").waitFor();
 });

@@ -2,7 +2,7 @@
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use gabion_client::versions::{ListedVersion, VersionId, version_position};
-use gabion_client::{Entry, FsPath, Ino, KeyQuery, Metadata, snapshot_path};
+use gabion_client::{Entry, FileVersion, FsPath, Ino, KeyQuery, Metadata, snapshot_path};
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::permissions::{READ, SEARCH};
 
@@ -34,6 +34,8 @@ pub(crate) struct Event {
     pub(crate) path: FsPath,
     pub(crate) source: Source,
     pub(crate) entry: Entry,
+    /// The write that gave a file this content. Two states with the same one are listed once.
+    content: Option<FileVersion>,
 }
 
 #[derive(Default)]
@@ -60,12 +62,6 @@ impl History {
         }
         Ok(())
     }
-}
-
-/// Whether two entries of one path have the same content, as far as that is known without reading them.
-fn is_alike(one: &Entry, other: &Entry) -> bool {
-    let describe = |entry: &Entry| (entry.length, entry.crc, entry.modified_ms);
-    one.is_file() && other.is_file() && describe(one) == describe(other)
 }
 
 impl Files {
@@ -105,6 +101,7 @@ impl Files {
                 kind,
                 path,
                 source: Source::Present,
+                content: state.entry.is_file().then(|| state.version()),
                 entry: state.entry,
             }))
         });
@@ -119,11 +116,11 @@ impl Files {
                 .events
                 .iter()
                 .filter(|event| event.kind == Kind::Version)
-                .map(|event| &event.entry);
+                .map(|event| event.content);
             let mut known = versions
-                .chain(distinct.last().map(|newer| &newer.entry))
-                .chain(found.entry().ok().map(|present| &present.entry));
-            if !known.any(|known| is_alike(known, &state.entry)) {
+                .chain(distinct.last().map(|newer| newer.content))
+                .chain(found.entry().ok().map(|present| Some(present.version())));
+            if state.content.is_none() || !known.any(|known| known == state.content) {
                 distinct.push(state);
             }
         }
@@ -169,8 +166,8 @@ impl Files {
                 .into_iter()
                 .filter(|listed| is_folder || listed.key == key)
             {
-                let Some((Some(info), Metadata { entry, .. })) =
-                    metadata.map(|version| (version.version_info(), version))
+                let Some((Some(info), content, Metadata { entry, .. })) =
+                    metadata.map(|version| (version.version_info(), Some(version.version()), version))
                 else {
                     continue;
                 };
@@ -194,6 +191,7 @@ impl Files {
                     path,
                     source,
                     entry,
+                    content,
                 });
             }
             query.after = page.next.filter(|_| !is_past_key);
@@ -232,6 +230,7 @@ impl Files {
             path: removed.path,
             source: Source::Trash(removed.id.ino),
             entry: removed.entry,
+            content: None,
         });
         let check = |mut event: Event| async move {
             let place = self.find_listed(found, &event.path).await?;

@@ -1,19 +1,24 @@
 //! Receives a file. It appears when its last byte is stored, and not before.
 //!
 //! A large file is one of the masters' resumable uploads, so nothing is staged, and they delete it if it is abandoned. The browser asks
-//! how much is stored, compares the checksum with its own file, and sends the rest.
+//! how much is stored, compares the SHA-256 of each piece with that of its own file, and sends the rest. In the same way it recognises
+//! a file that it has sent before.
 
-use gabion_client::{CreateOptions, FileWriter, FsPath};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use gabion_client::{CreateOptions, FileReader, FileWriter, FsPath};
 use hyper::StatusCode;
-use serde_json::json;
+use ring::digest;
+use serde_json::{Value, json};
 
-use super::{Files, Found, is_regular};
+use super::{Files, Found, Source, is_regular};
 use crate::http::request::Request;
 use crate::http::response::{self, Response};
 use crate::problem::{Problem, Result};
 
 /// A longer file can be resumed. The script has the same number.
 pub(crate) const RESUMABLE_BYTES: u64 = 16 << 20;
+/// One answer has the digest of this many stored bytes. The script has the same number.
+const PIECE_BYTES: u64 = 32 << 20;
 
 /// What the parameters of a request say about its file.
 struct Upload {
@@ -36,74 +41,90 @@ impl Upload {
         })
     }
 
-    /// Returns the answer if a file is in the way. With its checksum, the browser recognises a file that it has sent before.
-    fn obstacle(&self, files: &Files, target: &Found) -> Option<Response> {
+    /// Returns the length of the file that is in the way, if there is one.
+    fn obstacle(&self, target: &Found) -> Option<u64> {
         let old = target
             .entry()
             .ok()
             .filter(|old| is_regular(old) && !self.options.replace)?;
-        let is_readable = files.may(old, gabion_protocol::permissions::READ);
-        let crc = old
-            .entry
-            .known_crc()
-            .or_else(|| (old.entry.length == 0).then_some(0))
-            .filter(|_| is_readable);
-        Some(response::json(
-            StatusCode::CONFLICT,
-            &json!({"existing": {"length": old.entry.length, "crc": crc}}),
-        ))
+        Some(old.entry.length)
     }
 }
 
+fn upload_id(writer: &FileWriter) -> String {
+    writer.upload_inode().map_or(0, |ino| ino.0).to_string()
+}
+
+fn conflict(length: u64, stored: Option<Value>) -> Response {
+    response::json(StatusCode::CONFLICT, &json!({"existing": length, "stored": stored}))
+}
+
 impl Files {
-    /// Tells the browser how much of a large file is stored. With the parameter `restart`, that is discarded first.
+    /// Describes what is stored of a file, or the file that is in its way, with the digest of the piece that begins at the parameter
+    /// `from`. With the parameter `restart`, the stored part is discarded.
     pub(crate) async fn prepare_upload(&self, request: &Request) -> Result<Response> {
-        let upload = Upload::of(request)?;
+        let (upload, from) = (Upload::of(request)?, request.optional("from")?.unwrap_or(0));
         let target = self.find(&upload.path).await?;
-        if let Some(obstacle) = upload.obstacle(self, &target) {
-            return Ok(obstacle);
+        if let Some(length) = upload.obstacle(&target) {
+            if length != upload.length || !self.may(target.entry()?, gabion_protocol::permissions::READ) {
+                return Ok(conflict(length, None));
+            }
+            let (reader, opened) = self.open(&target, Source::Present).await?;
+            let stored = self.describe(&reader, opened.version().to_string(), length, from);
+            return Ok(conflict(length, Some(stored.await?)));
         }
         self.replacement(&target)?;
-        let (writer, offset, crc) = self.resume(&upload).await?;
+        let (mut writer, offset) = self.resume(&upload).await?;
+        let mut stored = None;
         if request.text("restart").is_some() {
             writer.abort().await?;
-            return Ok(response::json(StatusCode::OK, &json!({"offset": 0, "crc": 0})));
+        } else if let Some(reader) = Box::pin(writer.stored()).await? {
+            stored = Some(self.describe(&reader, upload_id(&writer), offset, from).await?);
         }
-        Ok(response::json(StatusCode::OK, &json!({"offset": offset, "crc": crc})))
+        Ok(response::json(StatusCode::OK, &json!({"stored": stored})))
     }
 
-    async fn resume(&self, upload: &Upload) -> Result<(FileWriter, u64, u32)> {
-        let (writer, stored) = Box::pin(
-            self.client
-                .resume_writer(&upload.path, upload.options.clone(), upload.length),
-        )
-        .await?;
-        Ok((writer, stored.len(), stored.crc()))
+    /// Describes `length` stored bytes. As long as `id` stays the same, they can grow but not change.
+    async fn describe(&self, reader: &FileReader, id: String, length: u64, from: u64) -> Result<Value> {
+        let piece = length.saturating_sub(from).min(PIECE_BYTES);
+        let _turn = self.transfers.begin(piece).await;
+        let (mut stream, mut hash) = (
+            reader.stream_range(from.min(length), piece),
+            digest::Context::new(&digest::SHA256),
+        );
+        while let Some(bytes) = Box::pin(stream.next()).await? {
+            hash.update(&bytes);
+        }
+        Ok(json!({"id": id, "length": length, "digest": BASE64_STANDARD.encode(hash.finish())}))
+    }
+
+    /// Takes over the upload, or begins it. Also returns how many bytes it has stored.
+    async fn resume(&self, upload: &Upload) -> Result<(FileWriter, u64)> {
+        let resumed = self
+            .client
+            .resume_writer(&upload.path, upload.options.clone(), upload.length);
+        let (writer, stored) = Box::pin(resumed).await?;
+        Ok((writer, stored.len()))
     }
 
     /// Stores the body of `request` as a file, or as the rest of one.
     pub(crate) async fn upload(&self, request: &mut Request) -> Result<Response> {
         let upload = Upload::of(request)?;
         let target = self.find(&upload.path).await?;
-        if let Some(obstacle) = upload.obstacle(self, &target) {
-            return Ok(obstacle);
+        if let Some(length) = upload.obstacle(&target) {
+            return Ok(conflict(length, None));
         }
         self.replacement(&target)?;
         let _turn = self.transfers.begin(upload.length).await;
-        let (mut writer, mut received, crc) = match upload.length > RESUMABLE_BYTES {
+        let (mut writer, mut received) = match upload.length > RESUMABLE_BYTES {
             true => self.resume(&upload).await?,
             false => (
                 Box::pin(self.client.create(&upload.path, upload.options.clone())).await?,
                 0,
-                0,
             ),
         };
-        if (received, crc)
-            != (
-                request.optional("offset")?.unwrap_or(0),
-                request.optional("crc")?.unwrap_or(0),
-            )
-        {
+        let is_compared = received == 0 || request.text("id") == Some(&upload_id(&writer));
+        if !is_compared || received != request.optional("offset")?.unwrap_or(0) {
             return Err(Problem::unavailable("The upload does not continue what is stored."));
         }
         while received <= upload.length
@@ -117,8 +138,8 @@ impl Files {
         }
         // An upload can take hours, and the permissions count when the file appears.
         let target = self.find(&upload.path).await?;
-        if let Some(obstacle) = upload.obstacle(self, &target) {
-            return Ok(obstacle);
+        if let Some(length) = upload.obstacle(&target) {
+            return Ok(conflict(length, None));
         }
         let change = match target.entry() {
             Ok(_) => self.replacement(&target)?,

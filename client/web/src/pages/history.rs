@@ -40,6 +40,7 @@ fn line(
         path,
         source,
         entry,
+        ..
     }: &Event,
 ) -> Markup {
     let query = match source {

@@ -100,6 +100,26 @@ impl OpenChunk {
 }
 
 impl FileWriter {
+    /// Returns the inode of the upload, once it is open at the masters.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn upload_inode(&self) -> Option<crate::Ino> {
+        self.upload.as_ref().map(|upload| upload.ino)
+    }
+
+    /// Opens the bytes that the masters have recorded so far, if the writer has passed any on.
+    ///
+    /// # Errors
+    /// [`Error`] if the masters cannot be asked.
+    #[doc(hidden)]
+    pub async fn stored(&mut self) -> Result<Option<crate::FileReader>, Error> {
+        let Some(upload) = self.upload.clone().filter(|_| self.handed > 0) else {
+            return Ok(None);
+        };
+        let opened = crate::FileReader::of_upload(&upload.client, upload.ino).await;
+        opened.map(Some).map_err(|error| cannot_write(&upload.path, error))
+    }
+
     /// Creates a writer that has no upload yet.
     pub(super) fn new(client: &Arc<ClientState>, path: &FsPath, options: CreateOptions, chunk_bytes: u64) -> Self {
         Self {
