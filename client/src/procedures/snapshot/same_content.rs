@@ -1,7 +1,7 @@
 //! Decides whether an entry has the same content in two states of a directory, without reading any file.
 //!
-//! Invariant: an unknown checksum proves nothing. Files count as different unless the masters' metadata proves that they
-//! are equal.
+//! Invariant: a checksum can only prove a difference. Files count as equal only if they are the same write, or consist of the
+//! same ranges of the same chunks.
 
 use crate::procedures::tree::lookup::is_absent;
 use crate::procedures::tree::place::remote_below;
@@ -25,8 +25,12 @@ pub(in crate::procedures) async fn holds_same(
     if old.length != new.length || is_same_inode && old.modified_ms != new.modified_ms {
         return Ok(false);
     }
-    if let (Some(old), Some(new)) = (old.known_crc(), new.known_crc()) {
-        return Ok(old == new);
+    if old
+        .known_crc()
+        .zip(new.known_crc())
+        .is_some_and(|(old, new)| old != new)
+    {
+        return Ok(false);
     }
     // A path that is too long to be looked up cannot be compared.
     let (Ok(old), Ok(new)) = (remote_below(older, name), remote_below(newer, name)) else {
