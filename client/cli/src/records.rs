@@ -266,6 +266,17 @@ pub(crate) mod tests {
         }
     }
 
+    /// Converts the times in `text` from UTC to this machine's zone, in which tables show them.
+    pub(crate) fn in_local_time(text: &str) -> String {
+        use gabion_client::terminal::time;
+        let mut local = text.to_owned();
+        for (at, offset) in text.match_indices("+00:00") {
+            let range = at - "1970-01-01 00:00:00".len()..at + offset.len();
+            local.replace_range(range.clone(), &time::local(time::parse(&text[range]).unwrap()));
+        }
+        local
+    }
+
     #[test]
     fn json_of_a_file_is_pinned() {
         let path = FsPath::parse("/d/a").unwrap();

@@ -26,7 +26,7 @@ pub use events::show_events;
 pub use failure::{Failure, Refusal, Tally};
 #[doc(hidden)]
 pub use gabion_terminal::{Columns, ago, or_dash};
-pub use gabion_terminal::{progress, text};
+pub use gabion_terminal::{progress, text, time};
 #[doc(hidden)]
 pub use output::print;
 pub use output::{Column, Format, Output, Table};

@@ -4,6 +4,7 @@ mod columns;
 pub mod progress;
 mod table;
 pub mod text;
+pub mod time;
 
 pub use columns::{Columns, ago, or_dash};
 pub use table::{Column, Table};

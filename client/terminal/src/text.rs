@@ -20,22 +20,7 @@ pub fn rate(bytes: u64, took: Duration) -> String {
 /// Formats a time in RFC 3339, in UTC: `2026-11-22T13:04:06.5Z`.
 #[must_use]
 pub fn rfc3339(millis_since_1970: i64) -> String {
-    match jiff::Timestamp::from_millisecond(millis_since_1970) {
-        Ok(time) => time.to_string(),
-        // A time that no calendar holds can only come from a peer. It is still data, and shown as the limit it exceeds.
-        Err(_) if millis_since_1970 < 0 => jiff::Timestamp::MIN.to_string(),
-        Err(_) => jiff::Timestamp::MAX.to_string(),
-    }
-}
-
-/// Formats a time for a table, in UTC to the second: `2026-11-22 13:04:06`.
-#[must_use]
-pub fn table_time(millis_since_1970: i64) -> String {
-    let mut text = rfc3339(millis_since_1970);
-    if let Some(end) = text.find(['.', 'Z']) {
-        text.truncate(end);
-    }
-    text.replacen('T', " ", 1)
+    crate::time::clamped(millis_since_1970).to_string()
 }
 
 /// Returns the name in a chunkserver's label such as `c1 127.0.0.1:7201`. A label without an address is returned as it
@@ -115,8 +100,6 @@ mod tests {
     fn times_are_utc() {
         assert_eq!(rfc3339(0), "1970-01-01T00:00:00Z");
         assert_eq!(rfc3339(1_500), "1970-01-01T00:00:01.5Z");
-        assert_eq!(table_time(1_500), "1970-01-01 00:00:01");
-        assert_eq!(table_time(-1), "1969-12-31 23:59:59");
     }
 
     #[test]
@@ -130,7 +113,7 @@ mod tests {
         #[test]
         fn any_number_and_name_can_be_shown(bytes: u64, millis: i64, name: String) {
             prop_assert!(size(bytes).len() <= 8);
-            prop_assert!(!rfc3339(millis).is_empty() && !table_time(millis).is_empty());
+            prop_assert!(!rfc3339(millis).is_empty());
             prop_assert!(!printable(&name).chars().any(char::is_control));
         }
     }

@@ -116,7 +116,7 @@ pub fn bars() {
 
 /// Numbers and names as people read them.
 #[must_use]
-pub fn words() -> [String; 8] {
+pub fn words() -> [String; 7] {
     let _: &str = text::server_name("label");
     let _: Cow<'_, str> = text::printable("name");
     [
@@ -126,7 +126,6 @@ pub fn words() -> [String; 8] {
         text::span(Duration::ZERO),
         text::count(0_u64, "file"),
         text::rfc3339(0_i64),
-        text::table_time(0_i64),
         text::mode(0o644_u32),
     ]
 }

@@ -55,6 +55,42 @@ fn snapshots_see_a_change_that_keeps_length_and_time() {
     }
 }
 
+/// Both contents end in their own CRC, so all files of this kind and length have the same CRC.
+#[test]
+fn restores_undo_a_change_that_keeps_the_checksum() {
+    let cluster = Cluster::borrowed();
+    let gabion = |line: &str| gabion(&cluster, line);
+    let image = |body: &[u8]| [body, &gabion_protocol::checksum::crc(body).to_le_bytes()].concat();
+    let store = |path: &str, body| {
+        let upload = cluster.gabion().args(["upload", "--parents", "--force", "-", path]);
+        cluster.assert_stored(upload.run_with(&image(body)));
+        gabion(&format!("touch -d 2020-01-01T00:00Z {path}"));
+    };
+    let read = |path| cluster.gabion().args(["cat", path]).run().ok().stdout;
+    gabion("mkdir /versioned");
+    gabion("versions enable /versioned");
+    store("/d/image", b"old");
+    store("/versioned/image", b"old");
+    gabion("snapshot create /d@one");
+    let then = jiff::Timestamp::now();
+    store("/d/image", b"new");
+    store("/versioned/image", b"new");
+
+    assert_eq!(gabion("snapshot diff /d@one"), "M /image\n");
+    gabion("snapshot restore /d@one");
+    assert_eq!(read("/d/image"), image(b"old"));
+    assert_eq!(gabion("snapshot diff /d@one"), "");
+
+    // The time is typed as a clock in Tokyo shows it.
+    let in_tokyo = |line: &str| cluster.gabion().env("TZ", "JST-9").args(line.split(' ')).run();
+    let local = jiff::tz::offset(9).to_datetime(then);
+    in_tokyo(&format!("versions restore /versioned --at {local}")).ok();
+    assert_eq!(read("/versioned/image"), image(b"old"));
+    in_tokyo(&format!("versions restore /versioned --at {local}Z")).fails(2, &["in the future"]);
+    let listed = in_tokyo("list /d").ok().text();
+    assert!(listed.contains("2020-01-01 09:00:00+09:00"), "{listed}");
+}
+
 /// Compaction moves a file's bytes into another chunk, and does not change the file.
 #[test]
 fn compaction_is_no_change() {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
-use gabion_client::terminal::{Failure, Format, Output, text};
+use gabion_client::terminal::{Failure, Format, Output, text, time};
 use gabion_protocol::FsPath;
 use gabion_protocol::config::Span;
 use gabion_protocol::ids::Timeline;
@@ -153,7 +153,7 @@ async fn list(context: &Context, arguments: &Audit) -> Result<(), Failure> {
 }
 
 fn warning(gap: &AuditGap) -> String {
-    let (key, until) = (&gap.key, text::table_time(gap.until_ms));
+    let (key, until) = (&gap.key, time::local(gap.until_ms));
     let line =
         format!("warning: the trail of {key} is incomplete, because its records up to {until} have been dropped");
     text::printable(&line).into_owned()
@@ -161,7 +161,7 @@ fn warning(gap: &AuditGap) -> String {
 
 /// Formats a record in columns of fixed widths, because later ones are not known yet. What the masters have verified comes first.
 fn line(AuditRecord { key, entry, .. }: &AuditRecord, exact: bool) -> String {
-    let (time, key, action) = (text::table_time(entry.time_ms), key.to_string(), name(entry.action));
+    let (time, key, action) = (time::local(entry.time_ms), key.to_string(), name(entry.action));
     let mut line = format!("{time}  {key:<20}  {action:<15}  {}", one_word(entry.path.as_str()));
     // Writing to a string does not fail.
     if let Some(to) = &entry.to {
@@ -228,10 +228,12 @@ mod tests {
                 bytes: 2048,
             },
         };
-        let expected = r#"1970-01-01 00:00:01  client ann            rename           "/a -> /b" -> /c\u{1b}[2J  (1 file, 2 directories, 2.0 KiB)  claimed user: "x\"\n\u{202e}""#;
-        assert_eq!(line(&record, false), expected);
+        let expected = r#"1970-01-01 00:00:01+00:00  client ann            rename           "/a -> /b" -> /c\u{1b}[2J  (1 file, 2 directories, 2.0 KiB)  claimed user: "x\"\n\u{202e}""#;
+        assert_eq!(line(&record, false), crate::records::tests::in_local_time(expected));
         let gap = AuditGap { key, until_ms: 0 };
-        assert!(warning(&gap).contains("client ann is incomplete, because its records up to 1970-01-01 00:00:00"));
+        assert!(warning(&gap).contains(&crate::records::tests::in_local_time(
+            "client ann is incomplete, because its records up to 1970-01-01 00:00:00+00:00"
+        )));
         let mut listing = Listing {
             records: vec![record.into()],
             gaps: vec![gap.into()],

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use gabion_client::terminal::{Failure, Format, Output, text};
+use gabion_client::terminal::{Failure, Format, Output, text, time};
 use gabion_protocol::health::{Event, EventsFrom};
 use gabion_protocol::output::note;
 use serde::Serialize;
@@ -97,7 +97,7 @@ async fn list(context: &Context, arguments: &Events) -> Result<(), Failure> {
 
 /// Formats an event in columns of fixed widths, because later ones are not known yet.
 fn line(event: &Event) -> String {
-    let (time, severity) = (text::table_time(event.time_ms), event.severity.name());
+    let (time, severity) = (time::local(event.time_ms), event.severity.name());
     let by = event.operator.as_ref().map(|name| format!(" (by {name})"));
     let by = by.unwrap_or_default();
     let line = format!("{time}  {severity:<7}  {:<19}  {}{by}", event.code, event.text);

@@ -1,6 +1,6 @@
 //! `gabion admin holder`: lists and evicts the mounts that hold file locks or delegations.
 
-use gabion_client::terminal::{Columns, Failure, ago, text};
+use gabion_client::terminal::{Columns, Failure, ago, text, time};
 use gabion_client::{HolderId, HolderInfo, Role};
 use gabion_protocol::text::count;
 use serde::Serialize;
@@ -71,7 +71,7 @@ async fn list(context: &Context, args: HolderList) -> Result<(), Failure> {
             .names("mount", |holder| &holder.mount)
             .numbers("locks", |holder| holder.locks)
             .numbers("delegations", |holder| holder.delegations)
-            .words("since", |holder| text::table_time(holder.since_ms))
+            .words("since", |holder| time::local(holder.since_ms))
             .words("last heard", |holder| ago(Some(holder.silent_ms)));
         output.table(&columns.table())
     })

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 use gabion_client::Error;
-use gabion_client::terminal::{Columns, Failure, Format, Table, or_dash, print, text};
+use gabion_client::terminal::{Columns, Failure, Format, Table, or_dash, print, text, time};
 use gabion_protocol::FsPath;
 use gabion_protocol::access::{DirectoryGrant, Right, history_of, history_path};
 use gabion_protocol::keys::{Identity, Role};
@@ -243,7 +243,7 @@ fn table(keys: &[KeyRecord]) -> Table {
         .names("name", |key| &key.name)
         .words("role", |key| key.role)
         .words("last use", |key| {
-            or_dash(key.uses.first().map(|last| text::table_time(last.time_ms)))
+            or_dash(key.uses.first().map(|last| time::local(last.time_ms)))
         })
         .names("from", |key| key.uses.first().map_or("-", |last| &last.address))
         .words("level", |key| key.distinct(|used| used.level))
@@ -321,14 +321,14 @@ mod tests {
         ];
         let keys = keys.map(|key| KeyRecord::new(key, DefaultAccess::Full));
         let expected = "\
-NAME  ROLE      LAST USE             FROM      LEVEL  TLS     ROOT  ACCESS
-ann   client    1970-01-01 00:00:02  10.0.0.7  2,3    no,yes  1     write /a, read /b\\u{1b}
-bob   client    -                    -         -      -       -     full (default)
-ci    client    -                    -         -      -       -     none
-eve   client    -                    -         -      -       -     revoked
-op    operator  -                    -         -      -       -     full
+NAME  ROLE      LAST USE                   FROM      LEVEL  TLS     ROOT  ACCESS
+ann   client    1970-01-01 00:00:02+00:00  10.0.0.7  2,3    no,yes  1     write /a, read /b\\u{1b}
+bob   client    -                          -         -      -       -     full (default)
+ci    client    -                          -         -      -       -     none
+eve   client    -                          -         -      -       -     revoked
+op    operator  -                          -         -      -       -     full
 ";
-        assert_eq!(table(&keys).to_string(), expected);
+        assert_eq!(table(&keys).to_string(), crate::records::tests::in_local_time(expected));
         let expected = r#"{"name":"ann","role":"client","access":"granted","grants":[{"path":"/a","right":"write"},{"path":"/b\u001b","right":"read"}],"uses":[{"time":"1970-01-01T00:00:02Z","address":"10.0.0.7","level":3,"tls":true,"root":1},{"time":"1970-01-01T00:00:01Z","address":"10.0.0.7","level":2,"tls":false,"root":1}]}"#;
         assert_eq!(serde_json::to_string(&keys[0]).unwrap(), expected);
     }

@@ -17,7 +17,7 @@ pub(crate) enum Key {
     /// List the keys, with their rights and their last use
     #[command(after_help = "\
 The list contains every key that has been used, granted a directory or revoked. The masters do not
-know about keys that have only been issued. Times are in UTC, and are accurate to an hour.
+know about keys that have only been issued. Times are accurate to an hour.
 
 LEVEL is the highest feature level of the programs that used the key, TLS says whether their
 connections were encrypted, and ROOT is the number of the root key that the key was issued from.
@@ -245,7 +245,7 @@ impl From<RoleName> for Role {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The trail records what was removed, replaced, renamed or restored, oldest first. A whole tree is one
-record. Times are in UTC. Each key's records are kept for 90 days or up to 16 MiB, and the command
+record. Each key's records are kept for 90 days or up to 16 MiB, and the command
 warns you if records that you asked for may have been dropped.
 
 The masters verify the key of each record. They cannot verify the user, which is only a claim by

@@ -1,6 +1,7 @@
 //! The arguments of `gabion chmod`, `gabion chown`, `gabion touch` and `gabion xattr`.
 
 use clap::{ArgAction, Args, Subcommand};
+use gabion_client::terminal::time;
 use gabion_protocol::FsPath;
 
 use super::common::{Printing, octal, remote_path};
@@ -157,45 +158,17 @@ pub(crate) struct Touch {
     /// Change the symlink itself, not its target; implies --no-create
     #[arg(short = 'h', long)]
     pub(crate) no_dereference: bool,
-    /// Time to set, for example 2026-11-22T13:04:06Z; UTC unless you include an offset [default: now]
-    #[arg(short, long, value_name = "TIME", value_parser = time)]
+    /// Time to set, for example 2026-11-22T14:04; local time unless you include an offset [default: now]
+    #[arg(short, long, value_name = "TIME", value_parser = time::parse)]
     pub(crate) date: Option<i64>,
     /// Print help
     #[arg(long, action = ArgAction::Help)]
     pub(crate) help: Option<bool>,
 }
 
-/// Milliseconds since 1970 of a time in RFC 3339, or of a date or time without a zone: that is UTC, as all commands show it.
-pub(super) fn time(text: &str) -> Result<i64, String> {
-    let text = text.trim();
-    let without_zone = || {
-        let time: jiff::civil::DateTime = text.parse().ok()?;
-        let zoned = time.to_zoned(jiff::tz::TimeZone::UTC).ok()?;
-        Some(zoned.timestamp())
-    };
-    let time = text.parse().ok().or_else(without_zone);
-    time.map(jiff::Timestamp::as_millisecond)
-        .ok_or_else(|| "expected a time such as 2026-11-22T13:04:06Z or 2026-11-22".to_owned())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn times_without_a_zone_are_utc() {
-        let day = 20_000 * 86_400_000;
-        for text in [
-            "2024-10-04T00:00:00Z",
-            "2024-10-04T02:00:00+02:00",
-            "2024-10-04 00:00",
-            "2024-10-04",
-            " 2024-10-04\r\n",
-        ] {
-            assert_eq!(time(text), Ok(day), "{text}");
-        }
-        assert!(time("04.10.2024").is_err());
-    }
 
     #[test]
     fn owners_are_read_as_chown_reads_them() {

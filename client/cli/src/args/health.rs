@@ -69,7 +69,7 @@ Examples:
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Events include leader elections, chunkserver restarts, health findings, and changes made by
-operators. Times are in UTC.
+operators.
 
 Examples:
   # Show events from the last 24 hours

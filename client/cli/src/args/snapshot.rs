@@ -143,8 +143,8 @@ pub(crate) struct SnapshotLock {
     /// Lock it for this long, such as 12h, 90d, 8w or 1y (at most 10y)
     #[arg(long = "for", value_name = "DURATION", group = "end", value_parser = long_span)]
     pub(crate) for_ms: Option<u64>,
-    /// Lock it until this time, such as 2030-12-31; without an offset, the time is in UTC
-    #[arg(long = "until", value_name = "TIME", group = "end", value_parser = super::attributes::time)]
+    /// Lock it until this time, such as 2030-12-31; without an offset, the time is local
+    #[arg(long = "until", value_name = "TIME", group = "end", value_parser = gabion_client::terminal::time::parse)]
     pub(crate) until_ms: Option<i64>,
 }
 

@@ -4,8 +4,8 @@ use clap::{Args, Subcommand};
 use gabion_protocol::messages::master::TrashRef;
 use gabion_protocol::{FsPath, Ino};
 
-use super::attributes::time;
 use super::common::{PrintingSizes, remote_path};
+use super::versions::past_time;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Trash {
@@ -66,9 +66,9 @@ pub(crate) struct TrashRestore {
     /// --parents
     #[arg(short, long, conflicts_with = "to")]
     pub(crate) recursive: bool,
-    /// With -r, restore only what was removed since TIME, which is in UTC unless it has a zone, and choose the first such removal
+    /// With -r, restore only what was removed since TIME, which is local unless it has an offset, and choose the first such removal
     /// of each path
-    #[arg(long, value_name = "TIME", value_parser = time, requires = "recursive")]
+    #[arg(long, value_name = "TIME", value_parser = past_time, requires = "recursive")]
     pub(crate) at: Option<i64>,
 }
 

@@ -1,10 +1,10 @@
 //! The arguments of `gabion versions`.
 
 use clap::{ArgGroup, Args, Subcommand};
+use gabion_client::terminal::time;
 use gabion_client::versions::{RetentionMode, VersionId};
 use gabion_protocol::FsPath;
 
-use super::attributes::time;
 use super::common::{Printing, PrintingSizes, remote_path};
 
 #[derive(Debug, Subcommand)]
@@ -120,8 +120,8 @@ pub(crate) struct Restore {
     /// Restore to this path; for a single file, it must not exist
     #[arg(long, value_name = "PATH", value_parser = remote_path)]
     pub(crate) to: Option<FsPath>,
-    /// Restore the state at this time, in UTC unless it has a zone
-    #[arg(long, value_name = "TIME", value_parser = time, conflicts_with = "version")]
+    /// Restore the state at this time, which is local unless it has an offset
+    #[arg(long, value_name = "TIME", value_parser = past_time, conflicts_with = "version")]
     pub(crate) at: Option<i64>,
     /// Also remove the files of the tree that did not exist at that time; they become old versions
     #[arg(long, requires = "at", conflicts_with = "to")]
@@ -180,8 +180,8 @@ Examples:
 pub(crate) struct Retain {
     #[command(flatten)]
     pub(crate) chosen: Chosen,
-    /// End of the retention, in UTC unless it has a zone
-    #[arg(long, value_name = "TIME", value_parser = time, requires = "mode", group = "change")]
+    /// End of the retention, in local time unless it has an offset
+    #[arg(long, value_name = "TIME", value_parser = time::parse, requires = "mode", group = "change")]
     pub(crate) until: Option<i64>,
     /// Mode of the retention: governance or compliance
     #[arg(long, value_parser = mode, conflicts_with = "clear")]
@@ -213,4 +213,14 @@ fn mode(text: &str) -> Result<RetentionMode, String> {
     let mut modes = [RetentionMode::Governance, RetentionMode::Compliance].into_iter();
     let found = modes.find(|mode| mode.to_string().eq_ignore_ascii_case(text.trim()));
     found.ok_or_else(|| "expected `governance` or `compliance`".to_owned())
+}
+
+/// Parses the time of a restore. A time in the future is a mistake, usually about the zone.
+pub(super) fn past_time(text: &str) -> Result<i64, String> {
+    let (at_ms, now_ms) = (time::parse(text)?, gabion_protocol::process::wall_ms());
+    if at_ms > now_ms {
+        let (at, now) = (time::local(at_ms), time::local(now_ms));
+        return Err(format!("{at} is in the future; the time is now {now}"));
+    }
+    Ok(at_ms)
 }

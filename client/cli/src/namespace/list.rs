@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use gabion_client::Walk;
-use gabion_client::terminal::{Columns, Failure, Format, Output, Table, Tally, or_dash, text};
+use gabion_client::terminal::{Columns, Failure, Format, Output, Table, Tally, or_dash, text, time};
 use gabion_protocol::messages::master::Entry;
 use gabion_protocol::{ErrorCode, FsPath};
 
@@ -163,7 +163,7 @@ fn table(list: &List, found: &[Found]) -> Table {
             .words("crc32", |one| of_file(one, records::known_crc32(&one.entry)));
     }
     columns
-        .words("modified", |one| text::table_time(one.entry.modified_ms))
+        .words("modified", |one| time::local(one.entry.modified_ms))
         .words("name", |one| records::shown_name(&one.shown, &one.entry))
         .table()
 }
@@ -204,23 +204,29 @@ mod tests {
     #[test]
     fn the_table_is_pinned() {
         let expected = "\
-KIND     SIZE  REPLICAS  MODIFIED             NAME
-file      9 B         3  2020-09-13 12:26:40  a
-file  1.2 GiB        <3  2023-11-14 22:13:20  b\\n
-dir    64 MiB         -  2022-04-15 05:20:00  photos
+KIND     SIZE  REPLICAS  MODIFIED                   NAME
+file      9 B         3  2020-09-13 12:26:40+00:00  a
+file  1.2 GiB        <3  2023-11-14 22:13:20+00:00  b\\n
+dir    64 MiB         -  2022-04-15 05:20:00+00:00  photos
 ";
-        assert_eq!(table(&list("gabion list"), &found()).to_string(), expected);
+        assert_eq!(
+            table(&list("gabion list"), &found()).to_string(),
+            records::tests::in_local_time(expected)
+        );
     }
 
     #[test]
     fn the_long_table_is_pinned() {
         let expected = "\
-KIND  MODE             SIZE  REPLICAS  CHUNKS  CHUNK SIZE  CRC32     MODIFIED             NAME
-file  rw-r--r--           9         3       2    67108864  cbf43926  2020-09-13 12:26:40  a
-file  rw-r--r--  1288490189        <3       2    67108864  cbf43926  2023-11-14 22:13:20  b\\n
-dir   rw-r--r--    67108864         -       -           -  -         2022-04-15 05:20:00  photos
+KIND  MODE             SIZE  REPLICAS  CHUNKS  CHUNK SIZE  CRC32     MODIFIED                   NAME
+file  rw-r--r--           9         3       2    67108864  cbf43926  2020-09-13 12:26:40+00:00  a
+file  rw-r--r--  1288490189        <3       2    67108864  cbf43926  2023-11-14 22:13:20+00:00  b\\n
+dir   rw-r--r--    67108864         -       -           -  -         2022-04-15 05:20:00+00:00  photos
 ";
-        assert_eq!(table(&list("gabion list -l --bytes"), &found()).to_string(), expected);
+        assert_eq!(
+            table(&list("gabion list -l --bytes"), &found()).to_string(),
+            records::tests::in_local_time(expected)
+        );
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use gabion_client::procedures::parts::kind_name;
 use gabion_client::procedures::snapshot::{self, Change, Difference, RestoreOptions};
 use gabion_client::procedures::transfer::{Act, Step};
-use gabion_client::terminal::{Columns, Failure, Format, Output, Table, Tally, print, text};
+use gabion_client::terminal::{Columns, Failure, Format, Output, Table, Tally, print, text, time};
 use gabion_client::{LockEnd, SnapshotDetails, snapshot_path};
 use gabion_protocol::ErrorCode;
 use gabion_protocol::text::rough_span;
@@ -95,7 +95,7 @@ async fn preview_removal(context: &Context, remove: SnapshotRemove) -> Result<()
 pub(crate) async fn lock(context: &Context, lock: SnapshotLock) -> Result<(), Failure> {
     let SnapshotLock { of, for_ms, until_ms } = lock;
     let (end, shown) = match (until_ms, for_ms.unwrap_or_default()) {
-        (Some(date), _) => (LockEnd::AtMs(date), format!("until {}", text::rfc3339(date))),
+        (Some(date), _) => (LockEnd::AtMs(date), format!("until {}", time::local(date))),
         (None, ms) => (
             LockEnd::AfterMs(ms),
             format!("for {}", rough_span(Duration::from_millis(ms))),

@@ -5,7 +5,7 @@ use std::io::{BufRead as _, Write as _};
 use std::time::Duration;
 
 use gabion_client::procedures::parts::unknown_directory_warning;
-use gabion_client::terminal::{Columns, Failure, Table, Tally, or_dash, print, text};
+use gabion_client::terminal::{Columns, Failure, Table, Tally, or_dash, print, text, time};
 use gabion_client::versions::split_version_position;
 use gabion_client::{KeptIn, Removed};
 use gabion_protocol::access::Right;
@@ -109,8 +109,8 @@ fn table(page: &TrashPage, list: &TrashList, now_ms: i64) -> Table {
     let columns = match list.long {
         true => columns
             .numbers("entries", below)
-            .words("removed", |one| text::table_time(one.removed_ms))
-            .words("goes", |one| text::table_time(after(now_ms, left(page, one)))),
+            .words("removed", |one| time::local(one.removed_ms))
+            .words("goes", |one| time::local(after(now_ms, left(page, one)))),
         false => columns.words("goes in", |one| text::span(left(page, one))),
     };
     columns.names("path", |one| one.path.as_str()).table()
@@ -505,12 +505,15 @@ ID  KIND     SIZE  GOES IN      PATH
 ";
         assert_eq!(table(&page(), &list("gabion trash list"), 0).to_string(), expected);
         let expected = "\
-ID  KIND        SIZE  ENTRIES  REMOVED              GOES                 PATH
-12  file  1288490189        -  2020-09-13 12:26:40  2020-09-13 13:27:40  /d/a\\u{1b}
- 9  dir   1288490189        2  2020-09-13 12:26:40  2020-09-14 12:26:39  /d
+ID  KIND        SIZE  ENTRIES  REMOVED                    GOES                       PATH
+12  file  1288490189        -  2020-09-13 12:26:40+00:00  2020-09-13 13:27:40+00:00  /d/a\\u{1b}
+ 9  dir   1288490189        2  2020-09-13 12:26:40+00:00  2020-09-14 12:26:39+00:00  /d
 ";
         let long = list("gabion trash ls -l --bytes");
-        assert_eq!(table(&page(), &long, 1_600_000_000_000).to_string(), expected);
+        assert_eq!(
+            table(&page(), &long, 1_600_000_000_000).to_string(),
+            records::tests::in_local_time(expected)
+        );
     }
 
     #[test]

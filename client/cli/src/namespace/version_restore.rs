@@ -3,7 +3,7 @@
 use gabion_client::procedures::parts::unknown_directory_warning;
 use gabion_client::procedures::transfer::Act;
 use gabion_client::procedures::versions::{RestoreOptions, plan_restore};
-use gabion_client::terminal::{Failure, Output, text};
+use gabion_client::terminal::{Failure, Output, text, time};
 use gabion_client::versions::{VersionId, VersionInfo, existed_since_ms};
 use gabion_client::{AttributeFilter, ChangeOptions, ErrorCode, FsPath, Ino, KeptIn, Metadata, Precondition};
 use gabion_protocol::output::note;
@@ -132,7 +132,7 @@ async fn warn_of_access(context: &Context, path: &FsPath, replaced: &Metadata) -
 }
 
 async fn restore_tree(context: &Context, restore: &Restore, at_ms: i64) -> Result<(), Failure> {
-    let (path, time, control) = (&restore.path, text::rfc3339(at_ms), context.control());
+    let (path, time, control) = (&restore.path, time::local(at_ms), context.control());
     let options = RestoreOptions::default().to(restore.to.clone()).delete(restore.delete);
     let plan = match plan_restore(&context.client, path, at_ms, &options).await {
         Err(error) if is_absent(&error) => {

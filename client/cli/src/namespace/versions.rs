@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
-use gabion_client::terminal::{Columns, Failure, Format, Output, Tally, or_dash, print, text};
+use gabion_client::terminal::{Columns, Failure, Format, Output, Tally, or_dash, print, text, time};
 use gabion_client::versions::{
     DefaultRetention, Governance, Retention, RetentionMode, RetentionPeriod, VersionChange, VersionId, VersionInfo,
     Versioning,
@@ -308,7 +308,7 @@ async fn list(context: &Context, list: List) -> Result<(), Failure> {
         Columns::of(&records)
             .words("version", |record| &record.version)
             .words("state", |record| record.state)
-            .words("created", |record| text::table_time(record.info.created_ms))
+            .words("created", |record| time::local(record.info.created_ms))
             .sizes("size", list.printing.bytes, |record| record.bytes)
             .words("lock", |record| describe_lock(&record.info))
             .names("path", |record| &record.path)
@@ -319,7 +319,7 @@ async fn list(context: &Context, list: List) -> Result<(), Failure> {
 fn describe_lock(version: &VersionInfo) -> String {
     let retention = version
         .retention
-        .map(|retention| format!("{} until {}", retention.mode, text::table_time(retention.until_ms)));
+        .map(|retention| format!("{} until {}", retention.mode, time::local(retention.until_ms)));
     let hold = version.has_legal_hold.then(|| "legal hold".to_owned());
     or_dash(
         retention

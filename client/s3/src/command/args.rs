@@ -191,7 +191,7 @@ Examples:
         /// JSON file with an IAM policy that says what the key may do, in any bucket
         #[arg(long, value_name = "FILE", conflicts_with = "bucket")]
         policy: Option<PathBuf>,
-        /// Refuse the key from this date or time on; it is in UTC unless it has an offset
+        /// Refuse the key from this date or time on; it is local unless it has an offset
         #[arg(long, value_name = "TIME", value_parser = expiry)]
         expires: Option<Expiry>,
         /// File with the secret key, which has 8 to 128 characters [default: a random secret]
@@ -294,13 +294,11 @@ fn key_name(text: &str) -> Result<String, &'static str> {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Expiry(pub(crate) Option<i64>);
 
-fn expiry(text: &str) -> Result<Expiry, &'static str> {
+fn expiry(text: &str) -> Result<Expiry, String> {
     if text.trim().eq_ignore_ascii_case("never") {
         return Ok(Expiry(None));
     }
-    let time = crate::documents::json_input::time(text.trim());
-    let time = time.ok_or("expected a date such as 2030-09-01, a time such as 2030-09-01T12:00:00+02:00, or never")?;
-    Ok(Expiry(Some(time.as_millisecond())))
+    Ok(Expiry(Some(gabion_client::terminal::time::parse(text)?)))
 }
 
 /// Accepts only what needs no escaping in responses and in the settings that are printed.

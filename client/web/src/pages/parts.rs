@@ -2,7 +2,8 @@
 
 use std::borrow::Cow;
 
-use gabion_client::terminal::text::{printable, rfc3339, table_time};
+use gabion_client::terminal::text::{printable, rfc3339};
+use gabion_client::terminal::time::utc;
 use gabion_client::{Entry, FsPath};
 use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
 use maud::{Markup, html};
@@ -24,7 +25,7 @@ pub(super) fn name(text: &str) -> Markup {
 
 /// Returns a time in UTC. The script replaces it with the local one.
 pub(super) fn time(ms: i64) -> Markup {
-    html! { time datetime=(rfc3339(ms)) { (table_time(ms)) " UTC" } }
+    html! { time datetime=(rfc3339(ms)) { (utc(ms)) } }
 }
 
 pub(super) fn icon(name: &str) -> Markup {

@@ -27,7 +27,7 @@ pub(super) fn list(events: &[Event]) -> Markup {
             @for event in events.iter().rev() {
                 li {
                     @if let Ok(time) = jiff::Timestamp::from_millisecond(event.time_ms) {
-                        time { (time.strftime("%Y-%m-%d %H:%M:%S")) }
+                        time { (time.strftime("%Y-%m-%d %H:%M:%S UTC")) }
                     }
                     small { (printable(&event.code)) }
                     span {
