@@ -8,6 +8,7 @@ releases=(
   'fba1805 gabion gabion-master gabion-chunkserver gabion-verify gabion-mount gabion-s3'
   'afcdb17 gabion gabion-master gabion-chunkserver gabion-verify gabion-mount gabion-s3'
   '887636e gabion gabion-master gabion-chunkserver gabion-verify gabion-mount gabion-s3 gabion-csi'
+  'bdd8c749 gabion gabion-master gabion-chunkserver gabion-verify gabion-mount gabion-s3 gabion-csi'
 )
 
 # The Cargo profile for all releases. It optimises only the crates through which every byte passes, because the tests

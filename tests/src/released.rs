@@ -45,6 +45,11 @@ pub const V0_3_0: Release = Release {
     name: "887636e",
     level: 4,
 };
+/// Release 0.4.0, which added ACLs, storage policies, takeovers and the web console.
+pub const V0_4_0: Release = Release {
+    name: "bdd8c749",
+    level: 5,
+};
 
 /// The environment variable that names a directory with one subdirectory of programs for each release.
 const PROGRAMS: &str = "GABION_TEST_RELEASED";

@@ -7,6 +7,7 @@
 pub mod level2;
 pub mod level3;
 pub mod level4;
+pub mod level5;
 
 use gabion_client::CreateOptions;
 use gabion_protocol::messages::master::{Query, Response};

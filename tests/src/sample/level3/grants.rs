@@ -27,7 +27,7 @@ const KEYS: [(&str, &str, [bool; 4]); 7] = [
 ];
 
 /// Returns `gabion` with a key of the given role and name. The key is issued if the cluster's directory lacks it.
-fn with_key(cluster: &Cluster, role: &str, name: &str) -> Tool {
+pub(in crate::sample) fn with_key(cluster: &Cluster, role: &str, name: &str) -> Tool {
     let file = format!("{name}.key");
     if !cluster.path().join(&file).exists() {
         cluster.issue(role, name, &file);

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use gabion_tests::catalogue::{self, assert_same};
 use gabion_tests::released::{self, Release};
-use gabion_tests::sample::{self, level2, level3, level4};
+use gabion_tests::sample::{self, level2, level3, level4, level5};
 use gabion_tests::{Cluster, DEADLINE, MIB, long, mount, until};
 use serde_json::Value;
 
@@ -50,6 +50,12 @@ fn the_data_of_887636e_is_there_and_work_goes_on() {
     open(released::V0_3_0, Finish::BeforeWork);
 }
 
+#[test]
+fn the_data_of_bdd8c749_is_there_and_work_goes_on() {
+    open(released::V0_4_0, Finish::AfterWork);
+    open(released::V0_4_0, Finish::BeforeWork);
+}
+
 fn open(release: Release, finish: Finish) {
     let kept = release.contents();
     let _host = released::hold_host();
@@ -84,6 +90,12 @@ fn open(release: Release, finish: Finish) {
         peer.start_all();
         peer.wait_ready();
         level4::use_all(&cluster, &peer);
+        if release.level >= level5::LEVEL {
+            level5::use_all(&cluster, &peer);
+        }
+    }
+    if release.level >= level5::LEVEL && mount::is_possible(&["getfacl"]) {
+        level5::use_files(&cluster);
     }
     if release.level >= level2::LEVEL {
         level2::use_objects(&cluster);

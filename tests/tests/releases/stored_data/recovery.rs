@@ -2,7 +2,7 @@
 
 use gabion_tests::catalogue::{self, assert_same};
 use gabion_tests::command::Tool;
-use gabion_tests::released::{self, AFCDB17, Release, V0_3_0};
+use gabion_tests::released::{self, AFCDB17, Release, V0_3_0, V0_4_0};
 use gabion_tests::sample::{self, level4};
 use gabion_tests::{Cluster, DEADLINE, MIB, until};
 
@@ -17,6 +17,11 @@ fn a_backup_of_887636e_is_restored() {
 }
 
 #[test]
+fn a_backup_of_bdd8c749_is_restored() {
+    restore_backup(V0_4_0);
+}
+
+#[test]
 fn a_restore_that_afcdb17_began_is_finished() {
     finish_restore(AFCDB17);
 }
@@ -24,6 +29,11 @@ fn a_restore_that_afcdb17_began_is_finished() {
 #[test]
 fn a_restore_that_887636e_began_is_finished() {
     finish_restore(V0_3_0);
+}
+
+#[test]
+fn a_restore_that_bdd8c749_began_is_finished() {
+    finish_restore(V0_4_0);
 }
 
 /// Without a backup, only the chunkservers know which keys were revoked.

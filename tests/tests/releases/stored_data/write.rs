@@ -15,7 +15,7 @@ use std::path::Path;
 use gabion_protocol::tls::TlsMode;
 use gabion_tests::command::Tool;
 use gabion_tests::mount::Mount;
-use gabion_tests::sample::{self, level2, level3, level4};
+use gabion_tests::sample::{self, level2, level3, level4, level5};
 use gabion_tests::{Cluster, DEADLINE, MIB, Plan, catalogue, released, until};
 use rustix::process::Signal;
 
@@ -59,6 +59,8 @@ fn write_sample(plan: Plan, peer: Plan, to: &Path) {
     level3::grants::assert_enforced(&cluster);
     let mut peer = peer.masters(1).start();
     level4::fill(&cluster, &peer);
+    level5::fill(&cluster, &peer);
+    level5::fill_through_mount(&cluster);
     peer.kill_all();
     let keys = ["root", "client", "operator", "c1", "c2", "c3"];
     pack(&peer, &["m1", "c1", "c2", "c3"], &keys, &to.join("peer.tar.gz"));

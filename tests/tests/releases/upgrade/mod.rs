@@ -17,7 +17,7 @@ use gabion_tests::catalogue::{self, assert_same, bucket_access};
 use gabion_tests::cluster::fs_path;
 use gabion_tests::load::{Load, connect};
 use gabion_tests::released::{self, Release};
-use gabion_tests::sample::{self, level2, level3, level4};
+use gabion_tests::sample::{self, level2, level3, level4, level5};
 use gabion_tests::{Cluster, DEADLINE, mount, seconds, until};
 use serde_json::Value;
 
@@ -47,6 +47,11 @@ struct Upgrade {
     old_programs: PathBuf,
     /// The servers that run the programs under test.
     upgraded: BTreeSet<String>,
+}
+
+#[test]
+fn from_bdd8c749() {
+    upgrade_from(released::V0_4_0);
 }
 
 #[test]
@@ -97,6 +102,10 @@ fn upgrade_from(release: Release) {
     let peer = (release.level >= level4::LEVEL).then(|| Cluster::plan().masters(1).programs(&old_programs).start());
     if let Some(peer) = &peer {
         level4::fill(&cluster, peer);
+    }
+    let level_5_peer = peer.as_ref().filter(|_| release.level >= level5::LEVEL);
+    if let Some(peer) = level_5_peer {
+        level5::fill(&cluster, peer);
     }
     sample::settle(&cluster);
     let kept = catalogue::all(&cluster);
@@ -150,6 +159,9 @@ fn upgrade_from(release: Release) {
     }
     if let Some(peer) = &peer {
         level4::use_all(&cluster, peer);
+    }
+    if let Some(peer) = level_5_peer {
+        level5::use_all(&cluster, peer);
     }
     cluster.await_whole(DEADLINE);
     cluster.assert_clean();

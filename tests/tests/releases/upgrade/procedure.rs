@@ -8,6 +8,11 @@ use gabion_tests::{Cluster, DEADLINE, until};
 use crate::operations::setup::commands;
 
 #[test]
+fn from_bdd8c749() {
+    follow_the_manual(released::V0_4_0);
+}
+
+#[test]
 fn from_887636e() {
     follow_the_manual(released::V0_3_0);
 }
