@@ -8,7 +8,7 @@ use super::level3::grants::with_key;
 use super::level4::mirrors::mirror;
 use super::{attempt, gabion};
 use crate::cluster::Cluster;
-use crate::json::query_json;
+use crate::json::{query_json, text};
 use crate::mount::Mount;
 use crate::s3::Key;
 
@@ -105,19 +105,15 @@ fn fill_takeover(cluster: &Cluster, peer: &Cluster) {
 pub fn use_all(cluster: &Cluster, peer: &Cluster) {
     let policies = attempt(cluster, "storage status /tiered").ok().text();
     assert!(policies.contains("/tiered"), "{policies}");
-    attempt(
-        cluster,
-        "versions retain /versioned/locked/by-default --mode governance --until 2200-01-01",
-    )
-    .fails(2, &["max_retention"]);
+    let beyond_limit = jiff::Timestamp::now() + jiff::SignedDuration::from_hours(31_000 * 24);
+    let retain = format!("versions retain /versioned/locked/by-default --mode governance --until {beyond_limit}");
+    attempt(cluster, &retain).fails(2, &["max_retention"]);
 
     let historian = |line: &str| with_key(cluster, "client", "historian").args(line.split(' ')).run();
-    assert_eq!(
-        historian("cat /history/.snapshot/parent/team/file").ok().text(),
-        "first"
-    );
+    let listed = historian("versions list /history/team/file -o json").ok().json();
+    assert_eq!(listed["versions"].as_array().map(Vec::len), Some(2), "{listed}");
     historian("cat /teams/a/notes").fails(6, &[]);
-    let keys = attempt(cluster, "admin key list").ok().text();
+    let keys = attempt(cluster, "admin key limits").ok().text();
     assert!(keys.contains("5000") || keys.contains("5,000"), "{keys}");
 
     gabion(cluster, "trash restore --parents /removed/private/file", b"");
@@ -134,6 +130,8 @@ pub fn use_all(cluster: &Cluster, peer: &Cluster) {
     peer.issue("client", "guest", "guest.key");
     gabion(cluster, "mirror promote taken --apply", b"");
     let guest = cluster.gabion().env("GABION_KEY_FILE", peer.path().join("guest.key"));
+    let status = query_json(cluster, &["admin", "status"]);
+    let guest = guest.env("GABION_CLUSTER", text(&status, "cluster"));
     assert_eq!(
         guest.args(["cat", "/mirrors/taken/file"]).run().ok().text(),
         "taken over"
