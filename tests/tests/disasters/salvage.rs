@@ -121,6 +121,11 @@ fn every_kind_of_write_since_the_backup_comes_back() {
             .map(|_| listed(salvage(&cluster)))
     });
     assert!(cluster.stat("/salvaged").is_none(), "that was only the plan");
+    assert_eq!(
+        listed(salvage(&cluster).args(["--memory", "1"])),
+        planned,
+        "a scan for each file finds the same"
+    );
     Procedure::read("recover/salvage.md", "Salvage files", "m1").run(&mut cluster);
     assert!(listed(salvage(&cluster)).is_empty());
     assert_eq!(contents(&cluster).len(), planned.len());

@@ -68,7 +68,7 @@ fn print_file(
             }
             let size = text::size_or_bytes(file.length, printing.bytes);
             let notes = match file.notes.is_empty() {
-                true => "complete".to_owned(),
+                true => "as-uploaded".to_owned(),
                 false => Vec::from_iter(file.notes.iter().map(|note| note.word())).join(","),
             };
             output.line(&row(&size, &notes, &text::printable(file.path.as_str())))?;
@@ -92,7 +92,7 @@ fn summarise(context: &Context, arguments: &Salvage, report: &Report) {
         context.say(&format!("found nothing to salvage on {servers}"));
     } else if report.files > 0 {
         context.say(&format!(
-            "{} {} from {} ({}) on {servers}: {} complete, {} without a name",
+            "{} {} from {} ({}) on {servers}: {} as uploaded, {} without a name",
             if arguments.apply { "salvaged" } else { "would salvage" },
             files(report.files),
             text::count(report.chunks, "orphaned chunk"),
@@ -104,8 +104,8 @@ fn summarise(context: &Context, arguments: &Salvage, report: &Report) {
             context.say(&format!("  {} ({}): {}", note.word(), files(*count), note.meaning()));
         }
         context.say(
-            "Chunks do not record whether their file was committed, renamed or deleted, so the results can include \
-             unfinished and deleted files, and files under their old names.",
+            "Chunks do not record whether their file was committed, truncated, renamed or deleted, so the results can \
+             include unfinished and deleted files, earlier contents, and files under their old names.",
         );
     }
     if report.unreadable_files > 0 {

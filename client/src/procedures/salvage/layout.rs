@@ -117,16 +117,9 @@ pub(super) fn lay_out(file: &FoundFile, known: Option<&KnownContent>) -> [Conten
     let (mut unhinted, mut hinted, mut seen) = (Vec::new(), Vec::new(), HashSet::new());
     for piece in &file.pieces {
         let origin = piece.hint.origin();
-        // A chunk that was sent again after a failure is there twice. Without a hint, two equal records that were
-        // appended look the same, and both have the offset 0.
-        let write = (
-            origin.as_ref().map(|origin| origin.written_us),
-            recorded(piece),
-            piece.found.crc,
-        );
-        let is_repeated = !seen.insert(write) && (origin.is_some() || piece.offset > 0);
         match origin {
-            _ if is_repeated => {}
+            // A chunk that was sent again after a failure is there twice. Only its hint shows that both are the same write.
+            Some(origin) if !seen.insert((origin.written_us, recorded(piece), piece.found.crc)) => {}
             Some(origin) => hinted.push((origin, piece)),
             None => unhinted.push(piece),
         }
@@ -246,9 +239,17 @@ fn replay(content: &mut Content, writes: &[(Origin, &Piece)]) {
         Position::Upload { .. } | Position::Append | Position::Ranges { .. } => None,
     };
     let compacted_end = writes.iter().filter_map(end_of_compaction).max().unwrap_or(0);
+    let mut has_overwrites = false;
     for (origin, piece) in changes {
+        has_overwrites |= matches!(origin.position, Position::Ranges { .. });
         match &origin.position {
-            Position::Upload { .. } | Position::Compaction => content.put_whole(piece, piece.offset),
+            Position::Upload { .. } | Position::Compaction => {
+                // A write that was in flight when the compaction began looks older than it, but has replaced its bytes.
+                if has_overwrites {
+                    content.note_overwrite(&recorded(piece));
+                }
+                content.put_whole(piece, piece.offset);
+            }
             Position::Gathered(ranges) => {
                 let mut chunk_offset = 0u64;
                 for copied in ranges {

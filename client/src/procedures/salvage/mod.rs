@@ -25,7 +25,7 @@ use crate::base::options::options;
 use crate::{Client, Error, ErrorCode, FsPath, Ino};
 use found::FoundFiles;
 pub use notes::Note;
-use rebuild::{Rebuilder, newest_by_name};
+use rebuild::{Newest, Rebuilder};
 pub use report::{ByteRange, Report, SalvagedFile};
 use scan::Scanner;
 
@@ -113,9 +113,21 @@ impl Salvage {
         let memory_bytes = self.options.memory_bytes.unwrap_or(MEMORY_BYTES);
         let mut scanner = Scanner::new(operator, &self.options.without).await?;
         let (mut report, mut owner_max) = (Report::default(), Some(Ino(u64::MAX)));
-        // The highest inodes come first, so that the newest file with a path gets that path.
-        while let Some(highest) = owner_max.filter(|_| !report.stopped_early) {
+        let mut newest = Newest::default();
+        // A file of any scan can supersede one of another, so all names are collected first. A single scan is not repeated.
+        let mut only_scan = None;
+        while let Some(highest) = owner_max {
             let found = control.until_cancelled(scanner.scan(highest, memory_bytes)).await?;
+            newest.add(&found);
+            owner_max = found.left_out;
+            only_scan = Some(found).filter(|_| highest == Ino(u64::MAX) && owner_max.is_none());
+        }
+        owner_max = Some(Ino(u64::MAX));
+        while let Some(highest) = owner_max.filter(|_| !report.stopped_early) {
+            let found = match only_scan.take() {
+                Some(found) => found,
+                None => control.until_cancelled(scanner.scan(highest, memory_bytes)).await?,
+            };
             if applies && !self.options.force {
                 check_servers(&scanner, ErrorCode::Unreachable, "cannot salvage")?;
             }
@@ -134,7 +146,7 @@ impl Salvage {
                 applies,
                 sealed: &scanner.sealed,
                 default_replicas,
-                newest: newest_by_name(&found),
+                newest: &newest,
             };
             control
                 .until_cancelled(salvage_all(&rebuilder, found, &mut report, &mut each))

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-/// One reason why a salvaged file may differ from the original. A file without notes has exactly the bytes of an upload.
+/// One reason why a salvaged file may differ from the original. A file without notes has exactly the bytes of an upload, but
+/// may still be outdated: a truncation or a removal leaves no chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]

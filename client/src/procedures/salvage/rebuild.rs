@@ -3,7 +3,9 @@
 use std::collections::HashMap;
 
 use gabion_protocol::hint::{FileName, Origin};
+use gabion_protocol::keys::sha256;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, REPLICAS_MAX};
+use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{ChunkStanding, SalvageStep};
 
 use super::found::{ChunkSet, FoundFile, FoundFiles};
@@ -27,8 +29,7 @@ pub(super) struct Rebuilder<'a> {
     pub(super) sealed: &'a ChunkSet,
     /// The number of replicas for a file if nothing says how many it had.
     pub(super) default_replicas: u8,
-    /// For each name, the file that was last written under it.
-    pub(super) newest: HashMap<FileName, (u64, Ino)>,
+    pub(super) newest: &'a Newest,
 }
 
 /// A file that the masters still know.
@@ -49,19 +50,29 @@ fn latest_origin(file: &FoundFile) -> Option<Origin> {
     })
 }
 
-/// Returns for each name the file that was last written under it, and when.
-pub(super) fn newest_by_name(found: &FoundFiles) -> HashMap<FileName, (u64, Ino)> {
-    let mut newest = HashMap::new();
-    for (ino, file) in &found.files {
-        if let Some(origin) = latest_origin(file)
-            && let Some(name) = origin.name
-        {
-            let written = (origin.written_us, *ino);
-            let known: &mut (u64, Ino) = newest.entry(name).or_insert(written);
-            *known = written.max(*known);
+/// For each name, the file that was last written under it, and when. It outlasts the scans, so it keeps only a hash of each name.
+#[derive(Debug, Default)]
+pub(super) struct Newest(HashMap<[u8; 32], (u64, Ino)>);
+
+impl Newest {
+    pub(super) fn add(&mut self, found: &FoundFiles) {
+        for (ino, file) in &found.files {
+            if let Some(origin) = latest_origin(file)
+                && let Some(name) = origin.name
+            {
+                let written = (origin.written_us, *ino);
+                let known = self.0.entry(sha256(&[&encode(&name)])).or_insert(written);
+                *known = written.max(*known);
+            }
         }
     }
-    newest
+
+    /// Returns whether another file than `ino` was written under `name` last.
+    fn supersedes(&self, name: &FileName, ino: Ino) -> bool {
+        self.0
+            .get(&sha256(&[&encode(name)]))
+            .is_some_and(|(_, newest)| *newest != ino)
+    }
 }
 
 /// The errors after which a command may succeed with another path.
@@ -162,8 +173,7 @@ impl Rebuilder<'_> {
         };
         let mut files = Vec::from(lay_out(file, known.as_ref().map(|known| &known.content)));
         files.retain(|file| !file.extents.is_empty());
-        let newest = name.as_ref().and_then(|name| self.newest.get(name));
-        if newest.is_some_and(|(_, newest)| *newest != ino) {
+        if name.as_ref().is_some_and(|name| self.newest.supersedes(name, ino)) {
             for file in &mut files {
                 file.notes.insert(Note::Superseded);
             }

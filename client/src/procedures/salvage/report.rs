@@ -54,7 +54,7 @@ pub struct Report {
     pub applied: bool,
     /// The number of salvaged files.
     pub files: u64,
-    /// The number of those without notes.
+    /// The number of those without notes. Each has all the bytes of an upload, which need not be the last state of its file.
     pub complete_files: u64,
     /// The number of those for which no name was found.
     pub unnamed_files: u64,

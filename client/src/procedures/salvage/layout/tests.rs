@@ -133,8 +133,10 @@ fn an_unsealed_chunk_shows_an_unfinished_upload_unless_it_was_sent_again() {
 
 #[test]
 fn a_chunk_that_was_sent_twice_counts_once_and_equal_records_count_twice() {
-    let resent = [(0, "ab", None), (2, "cd", None), (2, "cd", None)];
-    assert_eq!(salvaged(&resent, None), ["abcd", "end-unknown", ""]);
+    let parts = |hint: Option<_>| [(0, "ab", hint.clone()), (2, "cd", hint.clone()), (2, "cd", hint)];
+    assert_eq!(salvaged(&parts(upload(None)), None), ["abcd", "end-unknown", ""]);
+    // Without a hint, an equal checksum does not show that the third chunk has the bytes of the second.
+    assert_eq!(salvaged(&parts(None), None), ["abcd", "guessed,end-unknown", "cd"]);
     let record = |time| (0, "x", Some((time, Position::Append)));
     assert_eq!(salvaged(&[record(1), record(1), record(2)], None)[0], "xx");
     assert_eq!(salvaged(&[(0, "x", None), (0, "x", None)], None), ["", "", "xx"]);
@@ -177,6 +179,15 @@ fn a_record_from_before_a_compaction_is_not_buried_under_it() {
         (0, "abcd", Some((3, Position::Compaction))),
     ];
     assert_eq!(salvaged(&chunks, None), ["abcdz", "appended,end-unknown", ""]);
+}
+
+#[test]
+fn a_write_under_a_compaction_is_noted() {
+    let chunks = [
+        (0, "X", ranges(2, &[(1, 1, false)], None)),
+        (0, "abcd", Some((3, Position::Compaction))),
+    ];
+    assert_eq!(salvaged(&chunks, None), ["abcd", "edited,end-unknown", "X"]);
 }
 
 #[test]
