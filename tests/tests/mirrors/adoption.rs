@@ -1,5 +1,8 @@
 //! Mirrors into a directory that has files already.
 
+use std::time::UNIX_EPOCH;
+
+use gabion_protocol::checksum::crc;
 use gabion_tests::{DEADLINE, MIB, content, until};
 
 use super::{Site, small};
@@ -41,4 +44,47 @@ fn an_interrupted_adoption_sends_only_the_differences_and_loses_nothing() {
     source.gabion("mv /projects/a /projects/moved").run().ok();
     assert_eq!(target.update(&source), 0);
     assert_eq!(target.read("moved/equal"), b"not sent again");
+}
+
+#[test]
+fn an_adoption_compares_bytes_and_numbers_of_replicas() {
+    let (source, target) = Site::pair(small().start(), small().start());
+    let replicas = |name: &str| target.cluster.stat(&format!("/projects/{name}")).unwrap().replicas;
+    // All files of one length that end in their own CRC have the same CRC.
+    let image = |text: &[u8]| [text, &crc(text).to_le_bytes()].concat();
+    let (old, new) = (image(b"version 1"), image(b"version 2"));
+    assert_eq!(crc(&old), crc(&new));
+    let local = source.cluster.scratch("image");
+    let store_image = |bytes: &[u8]| {
+        std::fs::write(&local, bytes).unwrap();
+        std::fs::File::open(&local).unwrap().set_modified(UNIX_EPOCH).unwrap();
+        source
+            .gabion("upload --force --preserve")
+            .arg(&local)
+            .arg("/projects/image")
+            .run()
+            .ok();
+    };
+    store_image(&old);
+    source.put("equal", b"not sent again");
+    source
+        .gabion("upload --replicas 1 - /projects/scratch")
+        .run_with(b"one")
+        .ok();
+    target.update(&source);
+    assert_eq!(["equal", "scratch"].map(replicas), [3, 1]);
+    source.gabion("setrep 2 /projects/scratch").run().ok();
+    assert_eq!((target.update(&source), replicas("scratch")), (0, 2));
+
+    for site in [&source, &target] {
+        site.gabion("mirror remove projects --apply").run().ok();
+    }
+    store_image(&new);
+    source.gabion("setrep 2 /projects/equal").run().ok();
+    target
+        .mirror(&source, "create projects /projects /projects --adopt")
+        .run()
+        .ok();
+    assert_eq!(target.update(&source), new.len() as u64);
+    assert_eq!((target.read("image"), replicas("equal")), (new, 2));
 }

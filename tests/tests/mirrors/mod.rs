@@ -7,6 +7,7 @@ mod drill;
 mod failover;
 mod kills;
 mod problems;
+mod restores;
 mod speed;
 mod trees;
 

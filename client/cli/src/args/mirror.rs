@@ -307,6 +307,7 @@ pub(crate) struct Switch {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Run this at the former source. Its changes that never reached the other cluster are kept in a snapshot.
+After a restore of the masters or an unfinished switch, it also makes a source writable again.
 
 Examples:
   # Return to this site

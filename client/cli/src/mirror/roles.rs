@@ -135,7 +135,7 @@ pub(super) async fn promote(context: &Context, change: Change) -> Result<(), Fai
     });
     show_plan(undo.into_iter().chain([match (state.role, &state.received) {
         (MirrorRole::Source, _) => format!("do nothing, because {path} is writable already"),
-        (MirrorRole::Demoted, _) => format!("cancel the switch, and make {path} writable again"),
+        (MirrorRole::Demoted, _) => format!("make {path} writable again, without asking the other site for its role"),
         (MirrorRole::Target, None) => format!("finish the first round, and make {path} writable"),
         (MirrorRole::Target, Some(_)) => {
             format!("make {path} writable, without the source's changes since {time} ({lag} ago)")

@@ -5,25 +5,42 @@
 
 use std::collections::VecDeque;
 
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, Shared};
 use gabion_protocol::messages::master::mirrors::{
     ContentChange, ContentEnd, Cursor, EntryChange, NodeKind, Placement, TreeChange,
 };
+use tokio::sync::mpsc;
 
+use super::comparison::{Comparer, Verdict, decided};
 use super::end::End;
 use super::pages::{Changes, Pages};
+use super::replicas::Replicas;
+use super::window::Window;
 use crate::{Error, FsPath};
 
-/// The adopted entries that the round has not reached yet.
-pub(super) struct Existing<'a> {
+/// The part of a change that the target needs. It may depend on a comparison that is in progress.
+pub(super) type Needed = BoxFuture<'static, Result<Option<TreeChange>, Error>>;
+
+/// Merges the source's changes with the adopted entries.
+pub(super) struct Merger<'a> {
     pages: Pages<'a>,
+    /// The adopted entries that the round has not reached yet.
     entries: VecDeque<TreeChange>,
+    comparer: Comparer<'a>,
+    replicas: &'a Replicas<'a>,
     /// Whether the target has the source's last entry already.
-    is_equal: bool,
+    is_equal: Shared<Verdict>,
 }
 
-impl<'a> Existing<'a> {
-    /// Returns the entries of `target` that come `after` a position. There are none unless `changes` belong to a first round.
-    pub(super) fn new(changes: Changes<'_>, target: &'a End, after: Option<Cursor>) -> Self {
+impl<'a> Merger<'a> {
+    /// Begins at the entries of `target` that come `after` a position. There are none unless `changes` belong to a first round.
+    pub(super) fn new(
+        (changes, target): (Changes<'a>, &'a End),
+        after: Option<Cursor>,
+        window: Window,
+        replicas: &'a Replicas<'a>,
+    ) -> Self {
         let own = Changes {
             end: target,
             from: None,
@@ -36,35 +53,71 @@ impl<'a> Existing<'a> {
         Self {
             pages,
             entries: VecDeque::new(),
-            is_equal: false,
+            comparer: Comparer::new(changes, own, window),
+            replicas,
+            is_equal: decided(false).shared(),
         }
     }
 
-    /// Returns the removal of the next entry if that comes before the source's `next` path, or if the source has no further one.
-    pub(super) async fn removal_before(&mut self, next: Option<&FsPath>) -> Result<Option<TreeChange>, Error> {
-        while self.entries.is_empty() {
-            let Some(mut page) = self.pages.fetch().await? else {
-                return Ok(None);
+    /// Sends the changes that the target needs, given the source's `pages`.
+    pub(super) async fn run(
+        mut self,
+        mut pages: mpsc::Receiver<Vec<TreeChange>>,
+        needed: mpsc::Sender<Needed>,
+    ) -> Result<(), Error> {
+        while let Some(page) = pages.recv().await {
+            for change in page {
+                self.remove_before(Some(&change.path), &needed).await?;
+                let change = self.reduce(change).await?;
+                needed.send(change).await.map_err(Error::defect)?;
+            }
+        }
+        self.remove_before(None, &needed).await
+    }
+
+    /// Sends removals for the entries that come before the source's `next` path, or for all if the source has no further one.
+    async fn remove_before(&mut self, next: Option<&FsPath>, needed: &mpsc::Sender<Needed>) -> Result<(), Error> {
+        loop {
+            while self.entries.is_empty() {
+                let Some(mut page) = self.pages.fetch().await? else {
+                    return Ok(());
+                };
+                page.retain(|own| own.entry.is_some());
+                self.entries = page.into();
+            }
+            let Some(surplus) = self.take_if(|own| next.is_none_or(|next| own.names().lt(next.names()))) else {
+                return Ok(());
             };
-            page.retain(|own| own.entry.is_some());
-            self.entries = page.into();
+            let removal = TreeChange {
+                path: surplus.path,
+                entry: Some(EntryChange {
+                    placement: Placement::Removed,
+                    node: None,
+                }),
+                content: None,
+            };
+            let removal = std::future::ready(Ok(Some(removal))).boxed();
+            needed.send(removal).await.map_err(Error::defect)?;
         }
-        let surplus = self.take_if(|own| next.is_none_or(|next| own.names().lt(next.names())));
-        Ok(surplus.map(|own| TreeChange {
-            path: own.path,
-            entry: Some(EntryChange {
-                placement: Placement::Removed,
-                node: None,
-            }),
-            content: None,
-        }))
     }
 
-    /// Returns the part of `change` that the target needs. [`Self::removal_before`] must have returned `None` for its path.
-    pub(super) fn reduce(&mut self, mut change: TreeChange) -> Option<TreeChange> {
+    /// Returns the part of `change` that the target needs. The entries before its path must have been removed.
+    async fn reduce(&mut self, mut change: TreeChange) -> Result<Needed, Error> {
+        let mut if_equal = None;
         if change.entry.is_some() {
             let own = self.take_if(|own| *own == change.path);
-            self.is_equal = own.as_ref().is_some_and(|own| are_equal(own, &change));
+            // A further name has no attributes. It is always linked again, because its first name may lead to a new file by now.
+            let has_node = change.entry.as_ref().is_some_and(|entry| entry.node.is_some());
+            let alike = own.as_ref().filter(|own| has_node && own.entry == change.entry);
+            let verdict = match alike.map(|own| (&own.content, &change.content)) {
+                Some((Some(own), Some(new))) => {
+                    if_equal = self.replicas_only(&change.path, own, new);
+                    self.comparer.start(&change.path, own, new).await?
+                }
+                Some((None, None)) => decided(true),
+                _ => decided(false),
+            };
+            self.is_equal = verdict.shared();
             if let (Some(own), Some(new)) = (own.and_then(|own| own.entry), &mut change.entry)
                 && own.placement == new.placement
                 && new.placement == Placement::New(NodeKind::Directory)
@@ -72,7 +125,31 @@ impl<'a> Existing<'a> {
                 new.placement = Placement::Kept;
             }
         }
-        (!self.is_equal).then_some(change)
+        let is_equal = self.is_equal.clone();
+        Ok(async move { Ok(if is_equal.await? { if_equal } else { Some(change) }) }.boxed())
+    }
+
+    /// Returns a change that gives the adopted file at `path` nothing but the source's number of replicas, if it lacks that.
+    fn replicas_only(&self, path: &FsPath, own: &ContentChange, new: &ContentChange) -> Option<TreeChange> {
+        let own = &own.located.as_ref()?.entry;
+        self.replicas.of_adopted(new, own.replicas)?;
+        Some(TreeChange {
+            path: path.clone(),
+            entry: Some(EntryChange {
+                placement: Placement::Kept,
+                node: None,
+            }),
+            content: Some(ContentChange {
+                former: Some(path.clone()),
+                spans: Vec::new(),
+                end: ContentEnd::Complete {
+                    length: own.length,
+                    crc: None,
+                    generation: None,
+                },
+                located: new.located.clone(),
+            }),
+        })
     }
 
     fn take_if(&mut self, is_wanted: impl FnOnce(&FsPath) -> bool) -> Option<TreeChange> {
@@ -81,23 +158,4 @@ impl<'a> Existing<'a> {
             false => None,
         }
     }
-}
-
-fn are_equal(own: &TreeChange, new: &TreeChange) -> bool {
-    // A further name has no attributes. It is always linked again, because its first name may lead to a new file by now.
-    let has_node = new.entry.as_ref().is_some_and(|entry| entry.node.is_some());
-    let has_same_content = match (&own.content, &new.content) {
-        (Some(own), Some(new)) => checksum(own).is_some_and(|own| Some(own) == checksum(new)),
-        (own, new) => own == new,
-    };
-    has_node && own.entry == new.entry && has_same_content
-}
-
-/// Returns the length and the checksum of the file that begins with `first`, if the masters know both.
-fn checksum(first: &ContentChange) -> Option<(u64, u32)> {
-    if let ContentEnd::Complete { length, crc, .. } = first.end {
-        return Some((length, crc?));
-    }
-    let file = &first.located.as_ref()?.entry;
-    (file.crc != 0).then_some((file.length, file.crc))
 }

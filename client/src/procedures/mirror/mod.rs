@@ -5,6 +5,7 @@
 //!
 //! [`take_over`] adds keys and settings to the rounds. [`readiness()`] and [`begin_rehearsal`] show whether people could work at the target.
 
+mod comparison;
 mod end;
 mod existing;
 mod pages;
@@ -13,6 +14,7 @@ mod pipeline;
 mod readiness;
 mod rehearsal;
 mod repair;
+mod replicas;
 mod rollback;
 mod rounds;
 mod service;

@@ -1,9 +1,11 @@
 //! Reads the changes between two snapshots, page by page.
 
 use gabion_protocol::messages::master::mirrors::{Cursor, MirrorAnswer, MirrorQuery, MirrorSnapshot, TreeChange};
+use gabion_protocol::messages::master::{FileHandle, Located};
 
 use super::end::{End, unexpected};
-use crate::Error;
+use super::pipeline::{below, in_snapshot};
+use crate::{Error, FileReader, FsPath};
 
 /// Two snapshots of one end.
 #[derive(Clone, Copy)]
@@ -11,6 +13,19 @@ pub(super) struct Changes<'a> {
     pub(super) end: &'a End,
     pub(super) from: Option<&'a MirrorSnapshot>,
     pub(super) to: &'a MirrorSnapshot,
+}
+
+impl Changes<'_> {
+    /// Returns a reader for the file at `path` in the second snapshot.
+    pub(super) fn reader(&self, path: &FsPath, located: Located) -> Result<FileReader, Error> {
+        let End { client, info, .. } = self.end;
+        let whole = in_snapshot(self.to, path).and_then(|path| below(&info.path, path.as_str()));
+        // A path at the limits does not fit below `.snapshot`, so the masters find the file by its inode.
+        let path = in_snapshot(self.to, &FsPath::root())?;
+        let shown = whole.or_else(|_| below(&info.path, path.as_str()))?;
+        let base = info.end.root;
+        Ok(FileReader::new(&client.state, &shown, located, Some(FileHandle { base, path })).without_disk_cache())
+    }
 }
 
 pub(super) struct Pages<'a> {

@@ -1,14 +1,15 @@
 //! Moves the changes of one round. Its stages overlap, so no file waits for a round trip of its own:
 //!
 //! 1. Pages of changes arrive, with the tokens to read the data.
-//! 2. Each piece of data is read from the source and sealed on the target's chunkservers, in a task of its own.
-//! 3. The target's masters apply the finished steps in their order, hundreds with one command.
+//! 2. The changes that adopted files make unnecessary are left out.
+//! 3. Each piece of data is read from the source and sealed on the target's chunkservers, in a task of its own.
+//! 4. The target's masters apply the finished steps in their order, hundreds with one command.
 
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
-use futures_util::future::{BoxFuture, try_join3};
+use futures_util::future::{BoxFuture, try_join4};
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use gabion_protocol::Ino;
 use gabion_protocol::checksum::{RunningCrc, crc};
@@ -18,15 +19,16 @@ use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::mirrors::{
     ContentEnd, Cursor, MirrorAnswer, MirrorSnapshot, NewFile, Placement, RoundAction, Span, Step, TreeChange,
 };
-use gabion_protocol::messages::master::{ChangedRange, FileHandle, Located, Query, RangeChanges, Response};
+use gabion_protocol::messages::master::{ChangedRange, Query, RangeChanges, Response};
 use gabion_protocol::process::write_time_us;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::end::{End, unexpected};
-use super::existing::Existing;
+use super::existing::{self, Needed};
 use super::pages::{Changes, Pages};
 use super::pieces::{self, Piece};
+use super::replicas::Replicas;
 use super::window::{READ_BYTES, Reading, Window};
 use crate::base::error::unpack;
 use crate::data::state::ClientState;
@@ -39,6 +41,8 @@ const CHUNK_BYTES_MAX: u64 = 16 << 20;
 const MEMORY_BYTES: usize = 144 << 20;
 /// The most steps that are begun but not yet applied.
 const STEPS_MAX: usize = 1536;
+/// The most changes that wait for their steps. Adopted files are compared meanwhile.
+const CHANGES_MAX: usize = 512;
 /// The most steps of one command. The masters would rarely take more.
 pub(super) const BATCH_STEPS_MAX: usize = 200;
 /// The most large chunks that are sent to the target at a time. Each takes write memory on its chunkservers.
@@ -61,24 +65,31 @@ pub(super) async fn run(changes: Changes<'_>, target: &End, after: Option<Cursor
         scratch: scratch(target)?,
         turns: Semaphore::new(UPLOADS_MAX),
     };
+    let (needed_sender, needed) = mpsc::channel(CHANGES_MAX);
+    let (window, replicas) = (
+        Window::new(&changes.end.client.state),
+        Replicas::new(changes, target).await?,
+    );
     let starter = Starter {
         changes,
         target,
         uploads: Arc::new(uploads),
-        window: Window::new(&changes.end.client.state),
+        window: window.clone(),
+        replicas: &replicas,
         memory: Arc::new(Semaphore::new(MEMORY_BYTES)),
         inodes: 0..0,
         file: None,
         steps,
     };
-    let existing = Existing::new(changes, target, after.clone());
+    let merger = existing::Merger::new((changes, target), after.clone(), window, &replicas);
     let changes = Some(changes);
-    let all = try_join3(
+    let all = try_join4(
         fetch_pages(Pages { changes, after }, page_sender).boxed(),
-        starter.run(pages, existing).boxed(),
+        merger.run(pages, needed_sender).boxed(),
+        starter.run(needed).boxed(),
         apply(target, pending).boxed(),
     );
-    Ok(all.await?.2)
+    Ok(all.await?.3)
 }
 
 pub(super) fn below(directory: &FsPath, path: &str) -> Result<FsPath, Error> {
@@ -113,6 +124,7 @@ struct Starter<'a> {
     target: &'a End,
     uploads: Arc<Uploads>,
     window: Window,
+    replicas: &'a Replicas<'a>,
     memory: Arc<Semaphore>,
     /// The reserved inode numbers that are left.
     inodes: Range<u64>,
@@ -122,23 +134,11 @@ struct Starter<'a> {
 }
 
 impl Starter<'_> {
-    async fn run(
-        mut self,
-        mut pages: mpsc::Receiver<Vec<TreeChange>>,
-        mut existing: Existing<'_>,
-    ) -> Result<(), Error> {
-        while let Some(page) = pages.recv().await {
-            for change in page {
-                while let Some(removal) = existing.removal_before(Some(&change.path)).await? {
-                    self.start(removal).await?;
-                }
-                if let Some(change) = existing.reduce(change) {
-                    self.start(change).await?;
-                }
+    async fn run(mut self, mut needed: mpsc::Receiver<Needed>) -> Result<(), Error> {
+        while let Some(change) = needed.recv().await {
+            if let Some(change) = change.await? {
+                self.start(change).await?;
             }
-        }
-        while let Some(removal) = existing.removal_before(None).await? {
-            self.start(removal).await?;
         }
         Ok(())
     }
@@ -169,23 +169,27 @@ impl Starter<'_> {
                 .await
                 .map_err(Error::defect);
         };
-        let file = self.target_file(&path, entry.is_some(), content.former).await?;
-        self.file = Some(file);
-        let mut new_file = entry
+        let mut file = self.target_file(&path, entry.is_some(), content.former.clone()).await?;
+        let is_new = entry
             .as_ref()
-            .filter(|entry| matches!(entry.placement, Placement::New(_)))
-            .map(|_| file);
+            .is_some_and(|entry| matches!(entry.placement, Placement::New(_)));
+        let replicas = match entry {
+            Some(_) if is_new => self.replicas.of_new(&content),
+            Some(_) => self.replicas.of_changed(&content, file.replicas).await?,
+            None => None,
+        };
+        file.replicas = replicas.unwrap_or(file.replicas);
+        self.file = Some(file);
+        let mut new_file = (is_new || replicas.is_some()).then_some(file);
         // Salvage can tell whether such a file is complete.
         let whole = match (&content.spans[..], content.end) {
-            ([only], ContentEnd::Complete { length, .. }) if new_file.is_some() && only.length == length => {
-                Some(length)
-            }
+            ([only], ContentEnd::Complete { length, .. }) if is_new && only.length == length => Some(length),
             _ => None,
         };
         let name = FileName::absolute(below(&self.target.info.path, path.as_str())?);
         let reader = content
             .located
-            .map(|located| self.reader(&path, *located))
+            .map(|located| self.changes.reader(&path, *located))
             .transpose()?;
         for piece in pieces::cut(content.spans, content.end, file.chunk_bytes.clamp(1, CHUNK_BYTES_MAX)) {
             let step = Step {
@@ -272,26 +276,8 @@ impl Starter<'_> {
         })
     }
 
-    fn reader(&self, path: &FsPath, located: Located) -> Result<FileReader, Error> {
-        let End { client, info, .. } = self.changes.end;
-        let whole = in_snapshot(self.changes.to, path).and_then(|path| below(&info.path, path.as_str()));
-        // A path at the limits does not fit below `.snapshot`, so the masters find the file by its inode.
-        let path = in_snapshot(self.changes.to, &FsPath::root())?;
-        let shown = whole.or_else(|_| below(&info.path, path.as_str()))?;
-        Ok(FileReader::new(
-            &client.state,
-            &shown,
-            located,
-            Some(FileHandle {
-                base: info.end.root,
-                path,
-            }),
-        )
-        .without_disk_cache())
-    }
-
     /// Starts the reads for each range of `piece`.
-    async fn read(&mut self, reader: Option<&FileReader>, piece: &Piece) -> Result<Vec<Vec<Reading>>, Error> {
+    async fn read(&self, reader: Option<&FileReader>, piece: &Piece) -> Result<Vec<Vec<Reading>>, Error> {
         let mut all = Vec::new();
         for span in &piece.spans {
             let (mut reads, mut done) = (Vec::new(), 0);

@@ -20,7 +20,7 @@ pub enum Goal {
     Switch,
     /// A former source becomes the target of its promoted peer.
     Follow,
-    /// A former source follows its promoted peer, and then becomes the source again.
+    /// A former source follows its peer if that was promoted, and then becomes the source again.
     Failback,
 }
 
@@ -77,6 +77,8 @@ fn stages(local: &MirrorState, peer: &MirrorState, goal: Goal) -> Result<Vec<Sta
         (Target, Source | Demoted) => vec![Stage::CatchUp],
         (Source, Target) if goal != Goal::Follow => return Ok(Vec::new()),
         (Source, Demoted) if goal != Goal::Follow && has_followed(local, peer) => return Ok(vec![Stage::ReversePeer]),
+        // A restore of the masters or an unfinished switch has left this end read-only, and the peer has not taken over.
+        (Demoted, Target) if goal == Goal::Failback => return Ok(vec![Stage::Promote]),
         (Source | Demoted, Target) => return Err("run `gabion mirror switch` at the other site"),
         (Target, Target) => return Err("make one end writable with `gabion mirror promote`"),
         _ if has_followed(local, peer) => {

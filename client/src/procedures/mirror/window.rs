@@ -28,6 +28,7 @@ struct Load {
     limit: usize,
 }
 
+#[derive(Clone)]
 pub(super) struct Window {
     source: Arc<ClientState>,
     load: watch::Sender<Load>,
@@ -49,7 +50,7 @@ impl Window {
     /// Waits for room in the window, and then starts a read in the background.
     /// `blame` adds the site to its error.
     pub(super) async fn read(
-        &mut self,
+        &self,
         file: FileReader,
         offset: u64,
         length: u64,

@@ -22,21 +22,32 @@ pub struct Mirror {
     /// The fields that are set from feature level 5 on.
     #[serde(skip)]
     pub notes: MirrorNotes,
+    /// The work that the current round has put off. It is set from feature level 6 on.
+    #[serde(skip)]
+    pub pending: PendingWork,
 }
 
-/// An end without notes is written in version 1.
+/// An end is written in the first version that has all its fields.
 impl Value for Mirror {
-    const VERSION: u8 = 2;
+    const VERSION: u8 = 3;
 
     fn encode(&self) -> Vec<u8> {
         match self.notes == MirrorNotes::default() {
+            _ if self.pending != PendingWork::default() => {
+                versioned(Self::VERSION, &(self, &self.notes, &self.pending))
+            }
             true => versioned(1, self),
-            false => versioned(Self::VERSION, &(self, &self.notes)),
+            false => versioned(2, &(self, &self.notes)),
         }
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, String> {
         match bytes.split_first() {
+            Some((3, rest)) => decode_postcard(rest).map(|(mirror, notes, pending)| Self {
+                notes,
+                pending,
+                ..mirror
+            }),
             Some((2, rest)) => decode_postcard(rest).map(|(mirror, notes)| Self { notes, ..mirror }),
             Some((1, rest)) => decode_postcard(rest),
             _ => Err(unknown_version(bytes)),
@@ -59,6 +70,26 @@ pub struct MirrorNotes {
     pub allowed_key: Option<String>,
     /// The rescue of the retained versions that the current round has harmed.
     pub rescue: Rescue,
+}
+
+/// The work that a round has put off. See `mirrors::pending`.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct PendingWork {
+    /// The closed inodes on the path of the cursor, from the top down.
+    pub closed: Vec<ClosedInode>,
+    /// A file that wants more replicas, and the offset from which its chunks do not know that yet.
+    pub raising: Option<(Ino, u64)>,
+}
+
+/// An inode that stays private until the round has passed it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClosedInode {
+    /// The inode.
+    pub ino: Ino,
+    /// The number of names in its path from the mirror's directory.
+    pub depth: u32,
+    /// The mode that it gets then.
+    pub mode: u32,
 }
 
 /// The progress of a rescue. See `mirrors::rescue`.

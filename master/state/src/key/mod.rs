@@ -65,7 +65,7 @@ pub use locks::{
     Backlog, Delegation, InitialLockScope, LockGrant, LockHolder, SessionHolder, Subscriber, WriteBackState,
 };
 pub use meta::*;
-pub use mirror::{Mirror, MirrorNotes, ReadOnlyTrees, Rescue, RescueTask};
+pub use mirror::{ClosedInode, Mirror, MirrorNotes, PendingWork, ReadOnlyTrees, Rescue, RescueTask};
 pub use quota::{Quota, Reservation};
 pub use recovery::{LastBackup, Restore, TokenTimeline};
 pub use replica::{Damage, Excess, Move, ReplicaEntry, Unknown, UnknownStats, Wanting};

@@ -79,6 +79,12 @@ pub struct Taken {
 }
 
 impl Taken {
+    /// Returns the part of a key that works. New access waits until `import::admit_waiting` has admitted it.
+    #[must_use]
+    pub fn admitted(&self) -> Option<&Item> {
+        self.as_of(None)
+    }
+
     /// Returns the item that fits the files of the source's snapshot at the revision `received`.
     #[must_use]
     pub fn as_of(&self, received: Option<u64>) -> Option<&Item> {

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use gabion_protocol::Feature;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::DEPTH_MAX;
 use gabion_protocol::messages::encode;
@@ -65,6 +66,7 @@ pub fn page<'a>(
         left,
         directories: BTreeMap::new(),
         visits_all: false,
+        reports_replicas: lookup::level(rows)? >= Feature::SafeDefaults.level(),
         changes: Vec::new(),
         last: None,
     };
@@ -103,6 +105,8 @@ struct Walk<'a> {
     directories: BTreeMap<(Revision, Ino), Option<Rc<FsPath>>>,
     /// Whether versioning covers the current directory in only one snapshot. An unchanged hard link may then gain or lose its version.
     visits_all: bool,
+    /// Whether a file whose number of replicas is new or has changed gets a [`ContentChange`] that locates it.
+    reports_replicas: bool,
     changes: Vec<TreeChange>,
     last: Option<Cursor>,
 }
@@ -218,7 +222,7 @@ impl Walk<'_> {
             (placement, old) = (known, Some(from));
             let old_node = nodes::read(self.rows, self.root, (ino, &before), from)?;
             (has_node, changes_role) = (old_node != node, old_node.versions.is_some() != node.versions.is_some());
-            has_content &= before.generation != inode.generation;
+            has_content &= before.generation != inode.generation || self.has_new_replicas(Some(&before), inode);
         }
         if ino == self.root {
             placement = Placement::Kept;
@@ -236,6 +240,11 @@ impl Walk<'_> {
         let is_changed = has_node || has_content || placement != Placement::Kept;
         let node = has_node.then(|| Box::new(node));
         Ok((is_changed.then_some(EntryChange { placement, node }), old, has_content))
+    }
+
+    fn has_new_replicas(&self, before: Option<&Inode>, now: &Inode) -> bool {
+        let replicas = |inode: &Inode| inode.file().map(|content| content.replicas);
+        self.reports_replicas && before.and_then(replicas) != replicas(now)
     }
 
     /// Returns where the first snapshot has an inode, if it does. A name that the inode has lost since is preferred.
@@ -305,11 +314,12 @@ impl Walk<'_> {
         mut offset: u64,
     ) -> Result<bool, ApplyError> {
         let key::Content { length, crc, .. } = inode.file().ok_or(Refusal::FileGone { file })?;
-        let former = match old {
-            Some(at) => {
-                let before = history::require(self.rows, &InodeKey(file), old)?;
-                self.first_path(&before, at)?
-            }
+        let before = old
+            .map(|_| history::require(self.rows, &InodeKey(file), old))
+            .transpose()?;
+        let has_new_replicas = self.has_new_replicas(before.as_ref(), inode);
+        let former = match before.zip(old) {
+            Some((before, at)) => self.first_path(&before, at)?,
             None => None,
         };
         loop {
@@ -318,10 +328,11 @@ impl Walk<'_> {
             self.spend(before.rows() + after.rows());
             let until = before.end.min(after.end).min(length);
             let spans = spans::between(&before, &after, offset, until);
-            let located = match spans.iter().find(|span| !span.is_hole) {
+            let first = spans.iter().find(|span| !span.is_hole).map(|span| span.offset);
+            let located = match first.or_else(|| (has_new_replicas && entry.is_some()).then_some(length)) {
                 Some(first) => Some(Box::new((self.locate)(
                     lookup::entry(self.rows, "", file, inode)?,
-                    first.offset,
+                    first,
                 )?)),
                 None => None,
             };

@@ -5,10 +5,20 @@ use gabion_protocol::limits::{BATCH_ROWS_MAX, WRITE_RANGES_MAX};
 use gabion_protocol::messages::master::mirrors::ContentEnd;
 use gabion_protocol::messages::master::{ChangedRange, RangeChanges};
 
+use super::has_safe_defaults;
 use crate::commands::reply::{MirrorRefusal, Refusal};
 use crate::files::ranges;
 use crate::key::{self, ExtentKey, InodeKey, Key as _, WriteLeaseKey};
 use crate::tx::{ApplyError, Tx, at_most};
+
+/// Returns whether `changes` leave the bytes of `file` as they are. The source sends those if only the number of replicas has changed.
+pub(super) fn is_unchanged(tx: &Tx<'_>, file: Ino, changes: &RangeChanges) -> Result<bool, ApplyError> {
+    if !has_safe_defaults(tx) || !changes.ranges.is_empty() || changes.chunk.is_some() {
+        return Ok(false);
+    }
+    let content = tx.require(&InodeKey(file))?.file();
+    Ok(content.is_some_and(|content| changes.length.is_none_or(|length| length == content.length)))
+}
 
 /// Applies `changes` to `file`, and keeps its modification time. If they would replace more extents than one command may, this only
 /// removes some of those, and returns `false`.
@@ -27,7 +37,9 @@ pub(super) fn write(
     };
     // No client can write here, so its lease must not hold the mirror up.
     tx.remove(&WriteLeaseKey(file))?;
-    ranges::write(tx, session, file, clearing.as_ref().unwrap_or(changes), wall_ms)?;
+    if !is_unchanged(tx, file, changes)? {
+        ranges::write(tx, session, file, clearing.as_ref().unwrap_or(changes), wall_ms)?;
+    }
     let mut inode = tx.require(&InodeKey(file))?;
     inode.set_modified(before.modified());
     inode.changed_ms = Some(wall_ms);

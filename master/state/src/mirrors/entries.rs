@@ -1,7 +1,10 @@
 //! Changes the entries of a target's directory.
 //!
-//! An entry that is removed or replaced is first *parked* under a temporary name in the top directory. A later step can therefore still
-//! move it, or anything below it, to a new place, and renames need no particular order. Parked entries are deleted at the end of the round.
+//! An entry that is removed or replaced is first *parked* under a temporary name. A later step can therefore still move it, or anything
+//! below it, to a new place, and renames need no particular order. Parked entries are deleted at the end of the round.
+//!
+//! An entry from a subdirectory loses the protection of the directories above it, so it is parked in a private directory. An entry of
+//! the top directory is parked there, because its paths might not fit one level deeper.
 
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::HARD_LINKS_MAX;
@@ -9,15 +12,15 @@ use gabion_protocol::messages::master::mirrors::{EntryChange, NewFile, NodeKind,
 use gabion_protocol::messages::master::{AuditAction, UploadOptions};
 use gabion_protocol::path::FsPath;
 
-use super::kept::Kept;
+use super::kept::{self, Kept};
 use super::retained::Start;
-use super::{guard, nodes, outside_links};
+use super::{guard, has_safe_defaults, nodes, outside_links};
 use crate::commands::reply::Refusal;
 use crate::files::uploads;
 use crate::history;
 use crate::key::{self, AttributesKey, Body, DentryKey, Inode, InodeKey, Key as _, Revision, Total, TotalKey};
 use crate::namespace::totals::Weight;
-use crate::namespace::{names, symlinks};
+use crate::namespace::{entries, names, symlinks};
 use crate::tx::{ApplyError, Tx};
 use crate::versions::object_metadata::ObjectMetadata;
 
@@ -132,7 +135,7 @@ impl Tree {
         };
         let whole = join(&above, name)?;
         if let Some(displaced) = tx.get(&DentryKey::new(parent, name))? {
-            self.park(tx, &whole, displaced.ino)?;
+            self.park(tx, (parent, &whole), displaced.ino)?;
         }
         let (ino, inode) = match placement {
             Placement::Removed | Placement::Kept => return Ok(None),
@@ -152,15 +155,46 @@ impl Tree {
         Ok(Some(ino))
     }
 
-    fn parked_name(&self, ino: Ino) -> String {
-        format!("{}{ino}", self.parked)
+    /// Returns the entry that `ino` has if it is parked in the directory `place`.
+    fn parked_entry(&self, place: Ino, ino: Ino) -> DentryKey {
+        let prefix = if place == self.root { self.parked.as_str() } else { "" };
+        DentryKey::new(place, &format!("{prefix}{ino}"))
     }
 
-    fn park(&self, tx: &mut Tx<'_>, path: &FsPath, ino: Ino) -> Result<(), ApplyError> {
-        let ((mut inode, _), name) = (names::unlink(tx, path, ino)?, self.parked_name(ino));
-        let path = join(&self.path, &name)?;
-        match tx.get(&DentryKey::new(self.root, &name))? {
-            None => link(tx, self.root, &path, ino, inode)?,
+    /// Returns the entry of the private directory. No inode has its number, and the sweep deletes it like a parked one.
+    fn private_entry(&self) -> DentryKey {
+        self.parked_entry(self.root, Ino(0))
+    }
+
+    fn private_directory(&self, tx: &Tx<'_>) -> Result<Option<Ino>, ApplyError> {
+        let found = has_safe_defaults(tx)
+            .then(|| tx.get(&self.private_entry()))
+            .transpose()?;
+        Ok(found.flatten().filter(|found| found.directory).map(|found| found.ino))
+    }
+
+    /// Returns the directory in which the entries of `parent` are parked, and creates it if necessary.
+    fn parking_place(&self, tx: &mut Tx<'_>, parent: Ino) -> Result<Ino, ApplyError> {
+        if parent == self.root || !has_safe_defaults(tx) {
+            return Ok(self.root);
+        }
+        if let Some(private) = self.private_directory(tx)? {
+            return Ok(private);
+        }
+        let entry = self.private_entry();
+        let path = join(&self.path, &entry.name)?;
+        if tx.get(&entry)?.is_some() {
+            return Err(Refusal::Exists { path }.into());
+        }
+        Ok(entries::make(tx, self.root, &entry.name, kept::MODE, self.wall_ms)?)
+    }
+
+    fn park(&self, tx: &mut Tx<'_>, (parent, path): (Ino, &FsPath), ino: Ino) -> Result<(), ApplyError> {
+        let entry = self.parked_entry(self.parking_place(tx, parent)?, ino);
+        let (mut inode, _) = names::unlink(tx, path, ino)?;
+        let path = path_of(tx, &entry)?;
+        match tx.get(&entry)? {
+            None => link(tx, entry.parent, &path, ino, inode)?,
             Some(parked) if parked.ino == ino => tx.put_changed(ino, &mut inode),
             Some(_) => return Err(Refusal::Exists { path }.into()),
         }
@@ -181,10 +215,12 @@ impl Tree {
                 return Err(Refusal::IntoItself.into());
             }
             let directory = self.find_as_of(tx, &above, Some(self.start.revision))?;
-            for entry in [
-                DentryKey::new(directory, name),
-                DentryKey::new(self.root, &self.parked_name(ino)),
-            ] {
+            let private = self.private_directory(tx)?;
+            let parked = [self.root]
+                .into_iter()
+                .chain(private)
+                .map(|place| self.parked_entry(place, ino));
+            for entry in [DentryKey::new(directory, name)].into_iter().chain(parked) {
                 if tx.get(&entry)?.is_some_and(|found| found.ino == ino) {
                     let path = path_of(tx, &entry)?;
                     return Ok((ino, names::unlink(tx, &path, ino)?.0));

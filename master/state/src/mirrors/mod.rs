@@ -10,6 +10,7 @@
 //! | `nodes` | reads and sets the attributes that are copied |
 //! | `rounds` | begins, advances and ends a round |
 //! | `entries`, `content` | apply one step |
+//! | `pending` | keeps unfinished entries private, and raises numbers of replicas |
 //! | `outside_links` | separates the hard links that lead out of the directory |
 //! | `sharing` | gives a file the content that it has in a snapshot |
 //! | `quota` | checks a round against the quotas |
@@ -33,6 +34,7 @@ pub(crate) mod guard;
 mod kept;
 mod nodes;
 mod outside_links;
+mod pending;
 pub(crate) mod quota;
 mod rescue;
 mod retained;
@@ -41,3 +43,12 @@ mod rounds;
 mod sharing;
 mod spans;
 pub mod takeover;
+
+use gabion_protocol::Feature;
+
+use crate::tx::Tx;
+
+/// Returns whether the cluster has [`Feature::SafeDefaults`].
+fn has_safe_defaults(tx: &Tx<'_>) -> bool {
+    tx.world.level >= Feature::SafeDefaults.level()
+}

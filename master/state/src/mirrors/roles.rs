@@ -17,9 +17,9 @@ use crate::access::{inodes, room};
 use crate::cluster::events;
 use crate::commands::refusal::SharedTable;
 use crate::commands::reply::{MirrorRefusal, Outcome, Refusal};
-use crate::key::{Mirror, MirrorNotes, ReadOnlyTrees, ReadOnlyTreesKey};
+use crate::key::{Mirror, MirrorNotes, PendingWork, ReadOnlyTrees, ReadOnlyTreesKey};
 use crate::namespace::{displacement, names};
-use crate::rows::Rows;
+use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most};
 use crate::versions::Slot;
 
@@ -113,6 +113,10 @@ pub(crate) fn run(
     if row.state.role != old.role {
         condition::forget(&mut row.notes);
     }
+    let has_received = old.round.is_some() && row.state.received != old.received;
+    if has_received || matches!(action, MirrorAction::Takeover(TakeoverAction::Rehearse(None))) {
+        import::admit_waiting(tx, (end, &row.state))?;
+    }
     if !matches!(action, MirrorAction::Round { .. }) {
         displacement::remember(tx, end.root, &mut row.notes.paths)?;
         pairing::follow_role(tx, (end, &row.state), (action, old.role), wall_ms)?;
@@ -129,6 +133,22 @@ pub(crate) fn run(
         Some(answer) => answer,
         None => MirrorAnswer::End(Box::new(ends::describe(tx.rows(), end, row.state)?)),
     }))
+}
+
+/// Makes all sources read-only after a restore of the masters. Their peers may have been promoted since the rows were written.
+pub(crate) fn demote_all(tx: &mut Tx<'_>) -> Result<(), RowsError> {
+    for (end, state) in ends::all(tx.rows())? {
+        if state.role == MirrorRole::Source {
+            let mut row = tx.require(&ends::row_key(end))?;
+            row.state.role = MirrorRole::Demoted;
+            condition::forget(&mut row.notes);
+            tx.put(&ends::row_key(end), &row);
+            let mut trees = guard::read_only_trees(tx.rows())?;
+            trees.insert(end.root);
+            tx.put(&ReadOnlyTreesKey, &ReadOnlyTrees(trees));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the text of an event if `action` has created or removed the end `old`, or has given it a `new` role.
@@ -187,6 +207,7 @@ fn create(tx: &mut Tx<'_>, end: MirrorEnd, new: &NewMirror, bases: Bases) -> Res
         reserved: Vec::new(),
         swept: None,
         notes: MirrorNotes::default(),
+        pending: PendingWork::default(),
     })
 }
 

@@ -4,20 +4,21 @@ use std::ops::Range;
 
 use gabion_protocol::ids::{Ino, SessionId};
 use gabion_protocol::messages::master::mirrors::{
-    Cursor, EntryChange, MIRROR_INODES, MirrorAnswer, NewFile, Reversal, Round, RoundAction, RoundKind, Step,
+    Cursor, EntryChange, MIRROR_INODES, MirrorAnswer, NewFile, Placement, Reversal, Round, RoundAction, RoundKind, Step,
 };
 use gabion_protocol::path::FsPath;
 
 use super::bases::Bases;
 use super::entries::Tree;
 use super::kept::Kept;
+use super::pending::{self, Entered};
 use super::retained::{Start, later};
 use super::sharing::{self, Original};
 use super::takeover::buckets;
-use super::{content, rescue};
+use super::{content, has_safe_defaults, rescue};
 use crate::commands::reply::{MirrorRefusal, Refusal};
 use crate::history;
-use crate::key::{InodeKey, Mirror, Revision};
+use crate::key::{InodeKey, Mirror, PendingWork, Revision};
 use crate::tx::{ApplyError, Tx, at_most};
 
 /// A command begins no further step after it has changed this many rows **[format]**, because other commands wait meanwhile.
@@ -26,7 +27,8 @@ pub(super) const ROWS_MAX: usize = 2000;
 const RESERVATIONS_MAX: usize = 16;
 
 pub(super) fn begin(tx: &Tx<'_>, row: &mut Mirror, kind: RoundKind) {
-    row.swept = None;
+    // A rollback compares the modes, so it reopens what the abandoned round has closed.
+    (row.swept, row.pending) = (None, PendingWork::default());
     row.state.round = Some(Round {
         kind,
         began: tx.moment().0,
@@ -82,18 +84,25 @@ pub(super) fn run(
         }
         RoundAction::Apply(steps) if !round.is_applied => {
             let reserved = &mut row.reserved;
-            answer = Some(each(tx, steps, |tx, step| {
-                apply(tx, session, &tree, (&mut *round, &mut *reserved), step)
+            answer = Some(each(tx, &mut row.pending, steps, |tx, work, step| {
+                apply(tx, session, &tree, (&mut *round, &mut *reserved, work), step)
             })?);
         }
         RoundAction::Revert(steps) if is_rollback && !round.is_applied => {
-            answer = Some(each(tx, steps, |tx, step| {
-                revert(tx, &tree, (&mut *round, base), step)
+            answer = Some(each(tx, &mut row.pending, steps, |tx, work, step| {
+                revert(tx, &tree, (&mut *round, work, base), step)
             })?);
+        }
+        RoundAction::Finish if row.pending.raising.is_some() => {
+            round.is_applied = true;
+            pending::raise_replicas(tx, &mut row.pending)?;
         }
         RoundAction::Finish => {
             round.is_applied = true;
             row.swept = tree.sweep(tx, row.swept.take(), kept.as_ref())?;
+            if row.swept.is_none() {
+                pending::reopen(tx, &mut row.pending, 0)?;
+            }
             if let Some(kept) = kept.filter(|_| row.swept.is_none() && tx.changes().is_empty()) {
                 rescue::advance(tx, row, &kept, bases)?;
             }
@@ -117,12 +126,13 @@ pub(super) fn run(
 /// Passes `steps` to `apply` until the command is full or a step is incomplete, and answers how many are complete.
 fn each<S>(
     tx: &mut Tx<'_>,
+    work: &mut PendingWork,
     steps: &[S],
-    mut apply: impl FnMut(&mut Tx<'_>, &S) -> Result<bool, ApplyError>,
+    mut apply: impl FnMut(&mut Tx<'_>, &mut PendingWork, &S) -> Result<bool, ApplyError>,
 ) -> Result<MirrorAnswer, ApplyError> {
     let mut done = 0;
     for step in steps {
-        if tx.changes().len() >= ROWS_MAX || !apply(tx, step)? {
+        if tx.changes().len() >= ROWS_MAX || !pending::raise_replicas(tx, work)? || !apply(tx, work, step)? {
             break;
         }
         done += 1;
@@ -134,8 +144,8 @@ fn each<S>(
 fn enter(
     tx: &mut Tx<'_>,
     tree: &Tree,
-    (round, reserved): (&mut Round, &mut Vec<Range<u64>>),
-    (path, entry): (&FsPath, Option<&EntryChange>),
+    (round, reserved, work): (&mut Round, &mut Vec<Range<u64>>, &mut PendingWork),
+    (path, entry, has_content): (&FsPath, Option<&EntryChange>, bool),
     new_file: Option<NewFile>,
 ) -> Result<(Option<Ino>, Option<u64>), ApplyError> {
     match (&round.cursor, entry) {
@@ -145,11 +155,33 @@ fn enter(
                 .as_ref()
                 .is_none_or(|last| last.offset.is_none() && last.path.names().lt(path.names())) =>
         {
-            if let Some(file) = new_file {
+            let is_new = matches!(entry.placement, Placement::New(_)) || !has_safe_defaults(tx);
+            if let Some(file) = new_file.filter(|_| is_new) {
                 take_reserved(reserved, file.ino)?;
             }
+            if let Some(last) = last {
+                let common = last
+                    .path
+                    .names()
+                    .zip(path.names())
+                    .take_while(|(one, other)| one == other);
+                pending::reopen(tx, work, common.count() + 1)?;
+            }
             round.entries += 1;
-            Ok((tree.change(tx, path, entry, new_file)?, None))
+            let ino = tree.change(tx, path, entry, new_file)?;
+            if let Some(ino) = ino.filter(|_| has_safe_defaults(tx)) {
+                let entered = Entered {
+                    ino,
+                    depth: path.names().count(),
+                    has_new_name: entry.placement != Placement::Kept,
+                    has_content,
+                };
+                pending::close(tx, work, &tree.start, entered)?;
+                if let Some(file) = new_file.filter(|_| !is_new) {
+                    pending::set_replicas(tx, work, &tree.start, (ino, file.replicas))?;
+                }
+            }
+            Ok((ino, None))
         }
         _ => Err(Refusal::OutOfOrder.into()),
     }
@@ -160,14 +192,14 @@ fn apply(
     tx: &mut Tx<'_>,
     session: SessionId,
     tree: &Tree,
-    (round, reserved): (&mut Round, &mut Vec<Range<u64>>),
+    (round, reserved, work): (&mut Round, &mut Vec<Range<u64>>, &mut PendingWork),
     step: &Step,
 ) -> Result<bool, ApplyError> {
     let (ino, mut offset) = enter(
         tx,
         tree,
-        (&mut *round, reserved),
-        (&step.path, step.entry.as_ref()),
+        (&mut *round, reserved, work),
+        (&step.path, step.entry.as_ref(), step.content.is_some()),
         step.new_file,
     )?;
     if let Some(directory) = ino.filter(|_| step.content.is_none() && matches!(round.kind, RoundKind::Receive(_))) {
@@ -176,7 +208,9 @@ fn apply(
     let mut is_complete = true;
     if let Some((changes, end)) = &step.content {
         let file = ino.ok_or(Refusal::OutOfOrder)?;
-        tree.start.keep(tx, file)?;
+        if !content::is_unchanged(tx, file, changes)? {
+            tree.start.keep(tx, file)?;
+        }
         is_complete = content::write(tx, session, file, (changes, *end), tree.wall_ms)?;
         offset = offset.or(Some(0));
         if is_complete {
@@ -195,7 +229,7 @@ fn apply(
 fn revert(
     tx: &mut Tx<'_>,
     tree: &Tree,
-    (round, base): (&mut Round, Revision),
+    (round, work, base): (&mut Round, &mut PendingWork, Revision),
     step: &Reversal,
 ) -> Result<bool, ApplyError> {
     let mut cursor = Cursor {
@@ -209,19 +243,29 @@ fn revert(
     let (ino, offset) = enter(
         tx,
         tree,
-        (&mut *round, &mut Vec::new()),
-        (&step.path, step.entry.as_ref()),
+        (&mut *round, &mut Vec::new(), &mut *work),
+        (&step.path, step.entry.as_ref(), step.has_content),
         None,
     )?;
     if step.has_content || offset.is_some() {
         let file = ino.ok_or(Refusal::OutOfOrder)?;
-        tree.start.keep(tx, file)?;
         let original = Original {
             ino: tree.find_as_of(tx, &step.path, Some(base))?,
             at: base,
         };
-        let is_new = history::get(tx.base(), &InodeKey(file), Some(tree.start.revision))?.is_none();
-        cursor.offset = sharing::share(tx, original, (file, is_new), offset.unwrap_or(0), tree.wall_ms)?;
+        let wanted = history::require(tx.base(), &InodeKey(original.ino), Some(base))?;
+        let has_same_bytes = original.ino == file && wanted.generation == tx.require(&InodeKey(file))?.generation;
+        if !(has_same_bytes && offset.is_none() && has_safe_defaults(tx)) {
+            tree.start.keep(tx, file)?;
+            let is_new = history::get(tx.base(), &InodeKey(file), Some(tree.start.revision))?.is_none();
+            cursor.offset = sharing::share(tx, original, (file, is_new), offset.unwrap_or(0), tree.wall_ms)?;
+        }
+        if let Some(content) = wanted
+            .file()
+            .filter(|_| cursor.offset.is_none() && has_safe_defaults(tx))
+        {
+            pending::set_replicas(tx, work, &tree.start, (file, content.replicas))?;
+        }
     }
     Ok(round.cursor.insert(cursor).offset.is_none())
 }

@@ -104,8 +104,8 @@ pub(super) fn run(tx: &mut Tx<'_>, step: &RecoveryStep) -> Result<Outcome, Apply
     Ok(Outcome::Done)
 }
 
-/// Begins `timeline`: moves every counter past what may have been issued since the rows were written, opens the restore, and
-/// suspends the client keys.
+/// Begins `timeline`: moves every counter past what may have been issued since the rows were written, opens the restore,
+/// suspends the client keys, and makes the sources of mirrors read-only.
 fn begin(tx: &mut Tx<'_>, timeline: Timeline, restored_ms: i64, state_of_ms: Option<i64>) -> Result<(), ApplyError> {
     let (cluster, counters) = (tx.world.cluster, tx.require(&CountersKey)?);
     let first = timeline.first_number();
@@ -154,6 +154,7 @@ fn begin(tx: &mut Tx<'_>, timeline: Timeline, restored_ms: i64, state_of_ms: Opt
     }
     // The restored locks may have changed hands since, and the restore may have undone what was written under them.
     holders::end_all(tx, |_| true)?;
+    super::mirrors::roles::demote_all(tx)?;
     super::erasure::forget_encodings(tx)?;
     Ok(forget_replications(tx)?)
 }

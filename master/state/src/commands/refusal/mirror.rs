@@ -84,7 +84,9 @@ impl MirrorRefusal {
 
     pub(super) fn help(&self) -> &'static str {
         match self {
-            Self::ReadOnly => "write at the source, or make this copy writable with `gabion mirror promote`",
+            Self::ReadOnly => {
+                "write at the source, or make this directory writable with `gabion mirror failback` or `gabion mirror promote`"
+            }
             Self::Name | Self::NameTaken => "choose another name",
             Self::NotLost => "start the chunkservers that are down",
             Self::NeedsOperator => "use an operator key of this cluster",

@@ -53,10 +53,12 @@ pub fn page<'a>(
         secrets,
     };
     let has_only_keys = mirror.state.role == MirrorRole::Target;
+    let keys_changed = keys::policy(rows)?.unwrap_or_default().version;
+    let current_at = source.takeover.round_began.max(keys_changed);
     let mut page = ItemPage {
         to: mirror.state.peer,
         snapshot: snapshot.revision,
-        age: (key::require(rows, &ClusterKey)?.timeline, source.takeover.round_began),
+        age: (key::require(rows, &ClusterKey)?.timeline, current_at),
         has_only_keys,
         after: after.cloned(),
         until: None,

@@ -30,7 +30,7 @@ pub fn secrets(rows: &dyn Rows) -> Result<BTreeMap<Identity, Secret<[u8; 32]>>, 
     let mut found = BTreeMap::new();
     for (row, takeover) in table::all(rows)? {
         for (place, taken) in table::items(rows, &row, ItemKind::Key)? {
-            if let Some(Item::Key { secrets, .. }) = taken.item {
+            if let Some(Item::Key { secrets, .. }) = taken.admitted().cloned() {
                 // The other site must not choose the key of anyone but this guest.
                 let holder = holder(&takeover, &place.name);
                 found.extend(secrets.into_iter().filter(|(identity, _)| identity.holder() == holder));
@@ -101,6 +101,20 @@ fn granted(item: Option<&Item>) -> &[DirectoryGrant] {
 
 fn right_at(grants: &[DirectoryGrant], path: &FsPath) -> Option<Right> {
     grants.iter().find(|grant| grant.path == *path).map(|grant| grant.right)
+}
+
+/// Returns what both the item `old` and the grants `new` allow.
+pub(super) fn common_grants(old: Option<&Item>, new: &[DirectoryGrant]) -> Vec<DirectoryGrant> {
+    let (old, mut rights) = (granted(old), BTreeMap::new());
+    // Where both have a grant, the new one comes last and counts.
+    for (grants, limits) in [(old, new), (new, old)] {
+        for DirectoryGrant { path, right } in grants {
+            let covering = limits.iter().filter(|limit| limit.path.holds(path));
+            let limit = covering.map(|limit| limit.right).max();
+            rights.extend(limit.map(|limit| (path.clone(), limit.min(*right))));
+        }
+    }
+    Vec::from_iter(rights.into_iter().map(|(path, right)| DirectoryGrant { path, right }))
 }
 
 /// Changes the grants of the guest `name` as the other site has, from the item `old` to `new`. A reduction there never undoes one here.
@@ -197,7 +211,7 @@ pub(super) fn withdrawals(source: &Source<'_>, after: &str) -> Result<Candidates
         let KeyRestriction { is_revoked, grants } =
             keys::restriction(source.rows, &holder(&source.takeover, &place.name))?;
         let reduced = reduced(
-            taken.item.as_ref(),
+            taken.admitted(),
             &grants.unwrap_or_default(),
             [&source.takeover.path, &source.path],
         );

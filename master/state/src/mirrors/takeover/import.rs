@@ -1,4 +1,5 @@
-//! Stores the items that an end receives. Keys and withdrawals count at once, and the others when their round is complete.
+//! Stores the items that an end receives. Withdrawals count at once. New access and settings count when their round is
+//! complete, because they are meant for the files of that round.
 
 use std::collections::BTreeMap;
 
@@ -10,6 +11,7 @@ use gabion_protocol::messages::master::mirrors::{
 use super::{guests, s3_keys, table};
 use crate::commands::reply::{MirrorRefusal, Refusal};
 use crate::key::{self, Taken, TakenKey, Takeover, TakeoverKey};
+use crate::mirrors::has_safe_defaults;
 use crate::rows::RowsError;
 use crate::tx::{ApplyError, Tx, at_most};
 
@@ -68,8 +70,17 @@ pub(in crate::mirrors) fn run(
             }
         }
     }
+    // Keys that have changed since the snapshot may be meant for later files, so they await a later round.
+    let keys_await = (is_target && has_safe_defaults(tx)).then_some(page.snapshot.max(page.age.1));
     for (place, (old, new)) in places {
-        replace(tx, &mut takeover, &place, (old, new), (page.snapshot, received))?;
+        replace(
+            tx,
+            &mut takeover,
+            &place,
+            (old, new),
+            (page.snapshot, received),
+            keys_await,
+        )?;
     }
     if page.until.is_none() {
         at_most(
@@ -109,25 +120,31 @@ fn existing(tx: &Tx<'_>, row: &TakeoverKey, page: &ItemPage) -> Result<Places, R
         .collect())
 }
 
-/// Stores the `new` item that has arrived for the source's `snapshot`. The target has the files of the one at `received`.
+/// Stores the `new` item that has arrived for the source's `snapshot`. The target has the files of the one at `received`. New
+/// access waits for the snapshot `keys_await`, if that is given.
 fn replace(
     tx: &mut Tx<'_>,
     takeover: &mut Takeover,
     place: &TakenKey,
     (old, new): (Option<Taken>, Option<Item>),
     (snapshot, received): (u64, Option<u64>),
+    keys_await: Option<u64>,
 ) -> Result<(), RowsError> {
     let before = old.clone().unwrap_or_default();
     let is_key = place.kind == ItemKind::Key as u8;
-    if is_key && before.item != new {
-        guests::update(tx, takeover, &place.name, before.item.as_ref(), new.as_ref())?;
+    let (current, awaited) = match keys_await {
+        _ if !is_key && place.kind != ItemKind::S3Key as u8 => (before.as_of(received).cloned(), snapshot),
+        Some(awaited) => (without_new_access(before.admitted(), new.as_ref()), awaited),
+        None => (new.clone(), snapshot),
+    };
+    if is_key && before.admitted() != current.as_ref() {
+        guests::update(tx, takeover, &place.name, before.admitted(), current.as_ref())?;
     }
-    let current = before.as_of(received).cloned();
-    let waits = !is_key && place.kind != ItemKind::S3Key as u8 && current != new;
+    let waits = current != new;
     let taken = Taken {
         is_withdrawn: before.is_withdrawn && before.item == new,
         item: new,
-        awaits: waits.then_some(snapshot),
+        awaits: waits.then_some(awaited),
         former: current.filter(|_| waits),
         replaced: None,
     };
@@ -137,6 +154,45 @@ fn replace(
         _ if taken == old => {}
         Some(taken) => tx.put(place, taken),
         None => tx.delete(place),
+    }
+    Ok(())
+}
+
+/// Returns the part of the key `new` that allows nothing beyond the key `old`.
+fn without_new_access(old: Option<&Item>, new: Option<&Item>) -> Option<Item> {
+    let mut item = new?.clone();
+    let is_allowed = match &mut item {
+        Item::Key { grants, .. } => {
+            *grants = guests::common_grants(old, grants);
+            !grants.is_empty()
+        }
+        Item::S3Key { .. } => old == new,
+        _ => true,
+    };
+    is_allowed.then_some(item)
+}
+
+/// Admits the access that has waited for the last complete round. The copy of a rehearsal has older files, so the access also waits
+/// for the end of a rehearsal.
+pub(in crate::mirrors) fn admit_waiting(
+    tx: &mut Tx<'_>,
+    (end, state): (MirrorEnd, &MirrorState),
+) -> Result<(), RowsError> {
+    let Some(takeover) = table::paired(tx.rows(), end, state)?.filter(|takeover| takeover.rehearsal.is_none()) else {
+        return Ok(());
+    };
+    for kind in [ItemKind::Key, ItemKind::S3Key] {
+        for (place, mut taken) in table::items(tx.rows(), &table::row_key(end, state), kind)? {
+            if taken
+                .awaits
+                .take_if(|awaited| Some(*awaited) == table::received(state))
+                .is_some()
+            {
+                let former = taken.former.take();
+                guests::update(tx, &takeover, &place.name, former.as_ref(), taken.item.as_ref())?;
+                tx.put(&place, &taken);
+            }
+        }
     }
     Ok(())
 }

@@ -13,7 +13,8 @@
 //! | [`readiness`] | says what would be missing |
 //!
 //! Invariants: a round begins only after the items for its snapshot have arrived; the other site's keys work only after an operator's
-//! promotion or in a rehearsal, and only in that directory; until then no request returns an S3 secret.
+//! promotion or in a rehearsal, and only in that directory; until then no request returns an S3 secret; a key gains
+//! access only together with the files that it was granted for.
 
 pub(super) mod buckets;
 pub mod export;

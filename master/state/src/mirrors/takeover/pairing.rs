@@ -12,6 +12,7 @@ use super::{buckets, guests, rehearsal, table};
 use crate::cluster::events;
 use crate::commands::reply::{MirrorRefusal, Refusal};
 use crate::key::{self, Revision, Takeover, TakeoverKey};
+use crate::mirrors::has_safe_defaults;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most};
 
@@ -112,7 +113,7 @@ fn clear(tx: &mut Tx<'_>, row: &TakeoverKey, takeover: &mut Takeover) -> Result<
     for kind in ItemKind::ALL {
         for (item_row, taken) in table::items(tx.rows(), row, kind)? {
             if kind == ItemKind::Key {
-                guests::update(tx, takeover, &item_row.name, taken.item.as_ref(), None)?;
+                guests::update(tx, takeover, &item_row.name, taken.admitted(), None)?;
             }
             tx.delete(&item_row);
         }
@@ -147,7 +148,13 @@ pub(in crate::mirrors) fn follow_role(
             (takeover.is_active, takeover.progress, takeover.imported) = (false, None, None);
             takeover.diverged = buckets::changed_since(tx.base(), end.root, &takeover, Revision(state.base.revision))?;
         }
-        MirrorAction::Offer if is_paired == Some(true) => takeover.round_began = tx.moment().0,
+        MirrorAction::Offer if is_paired == Some(true) => {
+            // The target compares the age of the items with the snapshot, so a repeated offer must not make them look newer.
+            takeover.round_began = match state.offered.as_ref().filter(|_| has_safe_defaults(tx)) {
+                Some(offered) => offered.revision.max(takeover.round_began),
+                None => tx.moment().0,
+            };
+        }
         MirrorAction::Promote if is_paired == Some(true) => {
             guests::follow_move(tx, &row, &mut takeover)?;
             if old == MirrorRole::Target {

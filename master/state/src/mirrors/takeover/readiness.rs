@@ -92,8 +92,9 @@ fn add_items(
     for kind in ItemKind::ALL {
         for (place, taken) in table::items(rows, row, kind)? {
             let name = &place.name;
-            match taken.item {
-                Some(Item::Key { .. }) if guests::is_reduced(rows, takeover, name, taken.item.as_ref())? => {
+            let is_key = matches!(kind, ItemKind::Key | ItemKind::S3Key);
+            match if is_key { taken.admitted() } else { taken.item.as_ref() }.cloned() {
+                Some(Item::Key { .. }) if guests::is_reduced(rows, takeover, name, taken.admitted())? => {
                     let text = format!("the key {name} was revoked or has lost a grant at this site");
                     found.gaps.push(Gap::note("KEY_WITHDRAWN", text));
                 }

@@ -74,7 +74,12 @@ pub(super) fn own(source: &Source<'_>, after: &str) -> Result<Candidates, RowsEr
     let (prefix, first) = (DentryKey::prefix(directory.ino), DentryKey::new(directory.ino, after));
     let mut found = Vec::new();
     for (DentryKey { name, .. }, file) in key::scan_after(source.rows, &prefix, Some(&first), BATCH)? {
-        let item = text(source.rows, &directory, &name, &file)?.and_then(|text| {
+        // A key that is newer than the snapshot may be meant for later files.
+        let changed = key::get(source.rows, &AttributesKey(file.ino))?
+            .unwrap_or_default()
+            .since;
+        let text = text(source.rows, &directory, &name, &file)?.filter(|_| changed <= source.at);
+        let item = text.and_then(|text| {
             let verdict = bucket.map_or(Some(true), |bucket| is_confined(&text, &name, bucket, policy))?;
             let (number, text) = (file.ino.0, Secret(text));
             Some(if verdict {
@@ -201,7 +206,8 @@ pub fn guests(
         let rehearsal = served.takeover.rehearsal.as_ref().filter(|_| served.is_rehearsal);
         for (place, taken) in table::items_after(rows, &served.row, ItemKind::S3Key, after, usize::MAX)? {
             let is_withdrawn = rehearsal.is_some_and(|rehearsal| rehearsal.withdrawn.contains(&place.name));
-            let Some(Item::S3Key { number, text }) = taken.item.filter(|_| !taken.is_withdrawn && !is_withdrawn) else {
+            let item = taken.admitted().filter(|_| !taken.is_withdrawn && !is_withdrawn);
+            let Some(Item::S3Key { number, text }) = item.cloned() else {
                 continue;
             };
             let key = found.entry(place.name.clone()).or_insert_with(|| GuestS3Key {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use gabion_client::ChunkId;
-use gabion_client::procedures::{Control, backup};
+use gabion_client::procedures::{Control, backup, mirror};
 use tokio::time::timeout;
 
 use crate::tree::feature::Feature;
@@ -47,6 +47,14 @@ impl Feature for Backups {
         let early = timeout(Duration::from_secs(1), tree.site.team.list_all(&top())).await;
         assert!(!matches!(early, Ok(Ok(_))), "a client key works before the review");
         must(async || operator.resume_keys(true).await).await;
+        for mut source in must(async || mirror::list(&admin).await).await {
+            assert_eq!(
+                source.info().state.role,
+                mirror::MirrorRole::Demoted,
+                "a restored source is writable"
+            );
+            must(async || mirror::promote(&mut source, &Control::new()).await).await;
+        }
 
         let missing = must(async || operator.all_missing_files().await).await;
         if missing.is_empty() {

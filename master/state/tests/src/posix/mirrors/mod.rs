@@ -10,7 +10,9 @@ use super::*;
 
 mod links;
 mod model;
+mod privacy;
 mod recovery;
+mod replicas;
 mod rules;
 mod takeover;
 
@@ -218,6 +220,17 @@ impl World {
     }
 
     fn step(&mut self, source: &Self, to: &MirrorSnapshot, TreeChange { path, entry, content }: TreeChange) -> Step {
+        // These sites have the same default, so an existing file gets the source's number of replicas.
+        let is_old = entry
+            .as_ref()
+            .is_some_and(|entry| !matches!(entry.placement, Placement::New(_)));
+        let located = content.as_ref().and_then(|content| content.located.as_ref());
+        let can_change = read::level(&self.machine.rows).unwrap() >= Feature::SafeDefaults.level();
+        let new_file = located.filter(|_| is_old && can_change).map(|located| NewFile {
+            ino: Ino(0),
+            replicas: located.entry.replicas,
+            chunk_bytes: located.entry.chunk_bytes,
+        });
         let content = content.map(|content| {
             let (mut data, mut ranges) = (Vec::new(), Vec::new());
             for Span {
@@ -268,7 +281,7 @@ impl World {
         Step {
             path,
             entry,
-            new_file: None,
+            new_file,
             content,
         }
     }

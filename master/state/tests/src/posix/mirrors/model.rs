@@ -105,7 +105,7 @@ fn receive_some(target: &mut World, source: &World, random: &mut Random) {
 fn a_target_equals_its_source_after_every_round_and_rollback() {
     for seed in 0..u64::from(scaled(320)) {
         println!("seed {seed}");
-        let feature = [Feature::Mirrors, Feature::MirrorRecovery][seed as usize % 2];
+        let feature = [Feature::Mirrors, Feature::MirrorRecovery, Feature::SafeDefaults][seed as usize % 3];
         let ((mut source, mut target), random) = (pair_at(feature), &mut Random(seed));
         changes(&mut source, random, 80);
         target.follow(&mut source);

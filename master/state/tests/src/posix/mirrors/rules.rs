@@ -326,3 +326,29 @@ fn the_lock_of_a_folder_and_the_loss_of_an_encoding_reach_the_target() {
     let found = read::metadata::stat(&target.machine.rows, Ino::ROOT, &path("/m/f"), &AttributeFilter::All).unwrap();
     assert_eq!(found.attribute("s3.header.content-encoding"), None);
 }
+
+#[test]
+fn a_restore_of_the_masters_leaves_a_source_read_only() {
+    let (mut source, mut target) = pair_at(Feature::SafeDefaults);
+    target.follow(&mut source);
+    for world in [&mut source, &mut target] {
+        let restore = gabion_state::recovery::RecoveryStep::Restore {
+            timeline: Timeline(40_000_000),
+            restored_ms: 2,
+            state_of_ms: Some(1),
+        };
+        world.machine.apply(&Command::Recovery(restore)).0.unwrap();
+        world.machine.check();
+    }
+    assert_eq!(
+        [source.mirror().role, target.mirror().role],
+        [MirrorRole::Demoted, MirrorRole::Target]
+    );
+    read::rights::check_right(
+        &source.machine.rows,
+        source.inode_at("/m"),
+        &FsPath::root(),
+        Right::Write,
+    )
+    .unwrap_err();
+}

@@ -28,8 +28,12 @@ fn takeover(action: TakeoverAction) -> MirrorAction {
 
 /// Returns a source, and a target that accepts its keys.
 fn sites() -> (World, World) {
+    sites_at(Feature::SafeDefaults)
+}
+
+fn sites_at(feature: Feature) -> (World, World) {
     let [mut home, mut away] = [HOME, AWAY].map(|cluster| {
-        let mut world = World::of(Machine::of(cluster), Feature::Takeover.level());
+        let mut world = World::of(Machine::of(cluster), feature.level());
         world.sender = Some(identity("root"));
         for directory in ["/other", "/m", "/out"].into_iter().skip(usize::from(cluster == HOME)) {
             world.run(mkdir(directory)).unwrap();
@@ -217,7 +221,8 @@ fn random_change(random: &mut Random, places: &[&str], may_grant: bool) -> KeyCh
 fn guests_have_the_rights_of_the_last_round_and_no_withdrawal_is_undone() {
     let mut reductions = 0;
     for seed in 0..scaled(400) {
-        let (mut random, (mut home, mut away)) = (Random(u64::from(seed) + 1), sites());
+        let feature = [Feature::Takeover, Feature::SafeDefaults][seed as usize % 2];
+        let (mut random, (mut home, mut away)) = (Random(u64::from(seed) + 1), sites_at(feature));
         for name in KEYS {
             home.machine
                 .change_keys(grant(name, PLACES[random.below(PLACES.len())], Right::Write));
@@ -479,4 +484,56 @@ fn a_rehearsal_opens_only_its_copy_and_refuses_what_would_outlast_it() {
     away.act(takeover(TakeoverAction::Unpair)).unwrap();
     assert!(keys::all(&away.machine.rows).unwrap().is_empty() && stored(&away).1.is_empty());
     away.machine.check();
+}
+
+#[test]
+fn a_new_grant_waits_for_its_files_and_a_withdrawal_does_not() {
+    let (mut home, mut away) = sites();
+    for name in ["ann", "ci"] {
+        home.machine.change_keys(grant(name, "/m/a", Right::Write));
+    }
+    away.follow_with_items(&mut home, 1);
+    let (names, place) = (vec!["ci".to_owned()], path("/m/a"));
+    home.machine.change_keys(KeyChange::Withdraw { names, path: place });
+    home.machine.change_keys(grant("ann", "/m", Right::Manage));
+    home.machine.change_keys(grant("bob", "/m/b", Right::Read));
+    let after_promotion = |away: &World| {
+        let mut away = away.fork();
+        away.act(MirrorAction::Promote).unwrap();
+        away.machine.check();
+        let places = [("ann", "/m/a"), ("ann", "/m/b"), ("bob", "/m/b"), ("ci", "/m/a")];
+        places.map(|(name, at)| away.right(&guest(name), at))
+    };
+    away.import(&mut home, 1);
+    away.begin(&mut home);
+    away.advance(RoundAction::Undo);
+    away.complete(&home);
+    assert_eq!(after_promotion(&away), [Some(Right::Write), None, None, None]);
+    away.follow_with_items(&mut home, 1);
+    let granted = [Some(Right::Manage), Some(Right::Manage), Some(Right::Read), None];
+    assert_eq!(after_promotion(&away), granted);
+
+    // This grant is newer than the snapshot of its round.
+    home.act(MirrorAction::Offer).unwrap();
+    home.machine.change_keys(grant("ci", "/m/a", Right::Read));
+    away.follow_with_items(&mut home, 1);
+    assert_eq!(after_promotion(&away), granted);
+    away.follow_with_items(&mut home, 1);
+    assert_eq!(after_promotion(&away)[3], Some(Right::Read));
+}
+
+#[test]
+fn a_new_grant_does_not_open_the_older_copy_of_a_rehearsal() {
+    let (mut home, mut away) = sites();
+    away.follow_with_items(&mut home, 100);
+    for directory in ["/r", "/r/m", "/r/m/a"] {
+        away.run(mkdir(directory)).unwrap();
+    }
+    away.act(takeover(TakeoverAction::Rehearse(Some(path("/r"))))).unwrap();
+    home.machine.change_keys(grant("ann", "/m/a", Right::Write));
+    away.follow_with_items(&mut home, 100);
+    assert_eq!(away.right(&guest("ann"), "/r/m/a"), None);
+    away.act(takeover(TakeoverAction::Rehearse(None))).unwrap();
+    away.act(MirrorAction::Promote).unwrap();
+    assert_eq!(away.right(&guest("ann"), "/m/a"), Some(Right::Write));
 }
