@@ -10,6 +10,7 @@ use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::ids::{ClusterId, Timeline};
 use gabion_protocol::keys::{FIRST_ROOT, Identity, Role, RootKey, hex};
 use gabion_protocol::limits::BATCH_ROWS_MAX;
+use gabion_protocol::messages::master::mirrors::MirrorRole;
 use gabion_protocol::process::wall_ms;
 use gabion_protocol::text::{count, printable, size};
 use gabion_protocol::{Feature, mounts, output};
@@ -26,7 +27,7 @@ use gabion_raft::store::memory::{Memory, MemoryLimits};
 use gabion_state::events::HealthChange;
 use gabion_state::events::note;
 use gabion_state::recovery::RecoveryStep;
-use gabion_state::{Command, LEVEL_KNOWN, read};
+use gabion_state::{Command, LEVEL_KNOWN, mirrors, read};
 
 /// How long another master may take to accept a connection before it counts as stopped.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -71,6 +72,10 @@ pub struct RestoreArguments {
     /// after the source's last change.
     #[arg(long)]
     keep_access: bool,
+    /// Keep accepting the root key in previous_key_file. Use this only if the masters were lost during a rotation of the
+    /// root key, before you had retired the old one.
+    #[arg(long)]
+    unfinished_rotation: bool,
     /// Perform the restore. Without this option, the command only shows the plan.
     #[arg(long)]
     apply: bool,
@@ -132,6 +137,16 @@ fn restore(arguments: &RestoreArguments, config: &Config) -> Result<(), Failed> 
     let oldest_root = recorded_root.max(keys.oldest());
     keys.check_not_retired(oldest_root)
         .map_err(|error| error.to_wire(error.to_string()))?;
+    if oldest_root < key.number && !arguments.unfinished_rotation {
+        let message =
+            format!("the source cannot show whether root key {oldest_root} was retired after its last change");
+        let help = "if you have retired it, remove previous_key_file from the configuration; if the rotation was unfinished \
+                    when the masters were lost, add --unfinished-rotation";
+        return Err(WireError::new(ErrorCode::Conflict, message)
+            .why("the restore would make the keys from a retired root key valid again")
+            .help(help)
+            .into());
+    }
     if !arguments.force {
         check_others_are_stopped(config, &source)?;
     }
@@ -175,6 +190,7 @@ fn restore(arguments: &RestoreArguments, config: &Config) -> Result<(), Failed> 
     cancel_drop_orders(&mut staged)?;
     retire_roots(&mut staged, oldest_root)?;
     let total = read::totals(staged.rows())?;
+    let mirrors = mirrors::ends::all(staged.rows())?;
     drop(source);
     let node = MasterNode {
         raft_address: config.raft_address().to_owned(),
@@ -197,6 +213,13 @@ fn restore(arguments: &RestoreArguments, config: &Config) -> Result<(), Failed> 
         count(total.files, "file"),
         size(total.bytes),
     ));
+    for (_, mirror) in mirrors.iter().filter(|(_, mirror)| mirror.role == MirrorRole::Demoted) {
+        output::note(format_args!(
+            "The source of the mirror {0} is read-only, because the other site may have taken over. To check that and make it \
+             writable, run: gabion mirror failback {0}",
+            mirror.name
+        ));
+    }
     if !access.keeps_access {
         output::note("Clients cannot work until you have reviewed their access with: gabion admin key resume");
     }
@@ -343,13 +366,12 @@ fn plan_for_roots(key: &RootKey, oldest: u32, recorded: u32) -> String {
     )];
     if oldest < key.number {
         lines.push(format!(
-            "Keys from root key {oldest} will be accepted too. If you have retired it, remove previous_key_file from the \
-             configuration before you restore."
+            "Keys from root key {oldest} will be accepted too, because of --unfinished-rotation."
         ));
     } else if oldest > recorded {
         lines.push(format!(
-            "The restore permanently retires every earlier root key. Set previous_key_file only if the rotation to root key \
-             {oldest} was unfinished when the masters were lost."
+            "The restore permanently retires every earlier root key. If the rotation to root key {oldest} was unfinished \
+             when the masters were lost, set previous_key_file and add --unfinished-rotation."
         ));
     }
     lines.join("\n")

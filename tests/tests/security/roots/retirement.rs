@@ -224,7 +224,12 @@ fn a_backup_from_before_the_rotation_does_not_bring_back_the_old_root_key() {
 
     cluster.kill("m1");
     lose_directory(&cluster);
-    let midway = restore(&cluster, &before).ok();
+    restore(&cluster, &before).fails(4, &["previous_key_file", "--unfinished-rotation"]);
+    let midway = master_tool(
+        &cluster,
+        "restore --config m1.toml --keep-access --unfinished-rotation --apply --from",
+    );
+    let midway = midway.arg(&before).run().ok();
     assert!(midway.stderr.contains("root key 1 will be accepted"), "{midway}");
     resume(&mut cluster, 1);
     try_to_retire(&cluster).ok();
