@@ -306,10 +306,10 @@ fn waiting_for_a_drain_survives_the_leader_and_names_obstacles() {
     let refused = server(&cluster, ["drain", "c2", "--wait"]).run();
     refused.fails(4, &["c2 is not being drained", "--apply"]);
 
-    // With a value, the option is the common one, and the command returns although this drain cannot end.
+    // This drain cannot end, so the command fails when its time is up.
     setrep(&cluster, "4");
-    let start = server(&cluster, ["drain", "c2", "--force", "--apply", "--wait", "1m"]);
-    assert!(start.run().ok().stderr.contains("does not wait for the drain"));
+    let start = server(&cluster, ["drain", "c2", "--force", "--apply", "--wait", "5s"]);
+    start.run().fails(5, &["cannot finish"]);
     let blocked = server(&cluster, ["drain", "c2", "--wait"]).env("GABION_WAIT", "3s");
     let words = ["cannot finish", "need 4 replicas", "3 other chunkservers"];
     blocked.run().fails(5, &words);

@@ -173,20 +173,17 @@ fn render(plan: &ServerPlan, exact: bool) -> String {
 }
 
 pub(crate) async fn drain(context: &Context, arguments: ServerDrain) -> Result<(), Failure> {
-    if arguments.cancel && arguments.waits() {
+    if arguments.cancel && arguments.wait == Some(None) {
         return Err(Failure::usage(
             "--wait cannot be used with --cancel, which takes effect immediately",
             "run the command without --wait",
         ));
     }
-    if arguments.has_wait_time() && !arguments.cancel {
-        context.say(
-            "warning: `--wait TIME` does not wait for the drain to finish; to wait for it, use `--wait` on its own",
-        );
-    }
+    let waits = arguments.wait.is_some() && !arguments.cancel;
+    let limit = arguments.wait.flatten().map(|limit| limit.0);
     let (plan, is_exact) = estimate(context, &arguments.server).await?;
-    let wait = context.until_stopped(drain_wait::wait(context, &plan));
-    if arguments.waits() && !arguments.apply {
+    let wait = context.until_stopped(drain_wait::wait(context, &plan, limit));
+    if waits && !arguments.apply {
         return wait.await;
     }
     let name = label(&plan);
@@ -218,7 +215,7 @@ pub(crate) async fn drain(context: &Context, arguments: ServerDrain) -> Result<(
         apply: arguments.apply,
     };
     let number = plan.server.info.server;
-    if arguments.waits() {
+    if waits {
         let done = "the drain has started, and continues if you interrupt this command";
         change.run(context, &plan, &what, done).await?;
         return wait.await;

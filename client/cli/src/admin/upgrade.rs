@@ -61,14 +61,13 @@ fn describe(readiness: &Readiness) -> String {
 }
 
 pub(crate) async fn finish(context: &Context, arguments: Applying) -> Result<(), Failure> {
-    let mut record = record(context).await?;
+    let mut record = upgrade::plan_finish(&context.operator).await?;
     let (level, newest) = (record.level, record.newest_level);
     if level >= newest {
         context.say(&format!(
-            "nothing to do: the cluster is at feature level {level}, and no master supports a higher one"
+            "nothing to do: the upgrade is complete, and the cluster is at feature level {level}"
         ));
     } else {
-        record.check_ready()?;
         context.say(&format!(
             "plan: permanently raise the cluster's feature level from {level} to {newest}; afterwards, no server can \
              run the previous release"

@@ -43,9 +43,9 @@ A draining chunkserver gets no new replicas. Its replicas are copied to other ch
 deleted; clients can read them until then. When the chunkserver is empty, remove it, or return it to
 service with --cancel.
 
-With --wait, the command shows the progress and returns when the chunkserver is empty. If the drain
-is blocked for 30s (or the time in GABION_WAIT), the command fails and reports the reason. The drain
-continues if you interrupt the command.
+With --wait, the command shows the progress and succeeds only when the chunkserver is empty. If the
+drain is blocked for 30s (or the time in GABION_WAIT), the command fails and reports the reason. With
+--wait TIME, it fails when that time is up instead. The drain continues if the command ends early.
 
 Examples:
   # Start a drain and wait for it to finish
@@ -67,23 +67,10 @@ pub(crate) struct ServerDrain {
     /// Make the change; without this option, only show the plan
     #[arg(long)]
     pub(crate) apply: bool,
-    /// On its own, `--wait` waits until the chunkserver is empty. `--wait TIME` does not wait for the drain; it only
-    /// sets how long to keep retrying while the cluster is unavailable
-    // It replaces the common option of this name, whose meaning with a value is released.
+    /// Wait until the chunkserver is empty, and fail if that takes longer than TIME
+    // It replaces the common option of this name, which gets its value too.
     #[arg(long, value_name = "TIME")]
-    wait: Option<Option<Span>>,
-}
-
-impl ServerDrain {
-    /// Returns whether the command waits for the end of the drain.
-    pub(crate) fn waits(&self) -> bool {
-        self.wait == Some(None)
-    }
-
-    /// Returns whether `--wait` has a time, which is easily mistaken for a limit on the wait for the drain.
-    pub(crate) fn has_wait_time(&self) -> bool {
-        matches!(self.wait, Some(Some(_)))
-    }
+    pub(crate) wait: Option<Option<Span>>,
 }
 
 #[derive(Debug, Args)]

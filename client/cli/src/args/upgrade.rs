@@ -25,7 +25,8 @@ Examples:
     /// Raise the feature level once all servers run the new release (dry run without --apply)
     #[command(after_help = "\
 This enables the features of the new release and cannot be undone. Afterwards, no master or
-chunkserver can run the previous release.
+chunkserver can run the previous release. The command fails if a server runs an older release than
+this program.
 
 Examples:
   # Show what finishing would do

@@ -1,10 +1,13 @@
 //! Which servers keep the cluster's feature level from rising.
 
+use std::time::Duration;
+
 use gabion_protocol::hello::LEVEL_MAX;
-use gabion_protocol::text;
+use gabion_protocol::{MasterId, text};
 use serde::Serialize;
 
-use crate::{Error, ErrorCode, MasterLevel, Operator, Programs, ServerProgram, UpgradeStatus};
+use super::step::Release;
+use crate::{Error, ErrorCode, MasterLevel, Operator, Program, Programs, ServerProgram, UpgradeStatus};
 
 /// The commands that remove a chunkserver and a master.
 pub(crate) const REMOVE: &str = "`gabion admin server remove` or `gabion admin raft remove`";
@@ -199,14 +202,58 @@ impl Readiness {
 /// # Errors
 /// [`ErrorCode::WrongRole`] without the key of an operator, and any error of reaching the masters.
 pub async fn status(operator: &Operator) -> Result<Status, Error> {
+    Ok(survey(operator).await?.0)
+}
+
+/// Returns the status if raising the level to [`Status::newest_level`] completes the upgrade to this program's release, or if that
+/// upgrade is complete already.
+///
+/// # Errors
+/// [`ErrorCode::Conflict`] if a server runs an older release or keeps the level from rising, and as [`status`].
+pub async fn plan_finish(operator: &Operator) -> Result<Status, Error> {
+    let (status, programs) = survey(operator).await?;
+    status.check_ready()?;
+    check_upgraded(&status, programs.as_ref(), &Program::own(Duration::ZERO))?;
+    Ok(status)
+}
+
+async fn survey(operator: &Operator) -> Result<(Status, Option<Programs>), Error> {
     let status = operator.upgrade_status().await?;
-    let servers = match operator.programs().await {
-        Ok(programs) => chunkservers(programs),
+    let programs = match operator.programs().await {
+        Ok(programs) => Some(programs),
         // The masters are too old to tell.
-        Err(error) if error.code() == ErrorCode::Protocol => Vec::new(),
+        Err(error) if error.code() == ErrorCode::Protocol => None,
         Err(error) => return Err(error),
     };
-    Ok(Status::new(&status, &servers))
+    let servers = programs.clone().map(chunkservers).unwrap_or_default();
+    Ok((Status::new(&status, &servers), programs))
+}
+
+/// Fails if a server is known to run an older release than the program `own`. Two releases can have the same feature level.
+fn check_upgraded(status: &Status, programs: Option<&Programs>, own: &Program) -> Result<(), Error> {
+    let is_old = |program: Option<&Program>| {
+        program
+            .and_then(Release::of)
+            .is_some_and(|found| Some(found) < Release::of(own))
+    };
+    let masters = status.masters.iter().filter(|master| {
+        status.newest_level < own.level || is_old(programs.and_then(|all| all.of_master(MasterId(master.id))))
+    });
+    let servers = programs
+        .iter()
+        .flat_map(|all| &all.servers)
+        .filter(|server| is_old(server.program.as_ref()));
+    let servers = servers.map(|server| text::printable(&server.name).into_owned());
+    let old = Vec::from_iter(masters.map(Readiness::label).chain(servers));
+    if old.is_empty() {
+        return Ok(());
+    }
+    let message = format!(
+        "cannot finish the upgrade: these servers run an older release than this program: {}",
+        old.join(", ")
+    );
+    let help = "follow `gabion admin upgrade next`; to finish an upgrade to an older release, use the `gabion` of that release";
+    Err(Error::refused(ErrorCode::Conflict, message, help))
 }
 
 /// Returns the chunkservers of `programs`. While the leader is old, a follower answers, and it may have just started. If it has not
@@ -224,6 +271,42 @@ mod tests {
     use gabion_protocol::ServerId;
 
     use super::*;
+
+    #[test]
+    fn an_upgrade_is_unfinished_while_a_server_runs_an_older_release() {
+        let program = |level, version: &str| Program {
+            level,
+            version: Some(version.to_owned()),
+            ..Program::own(Duration::ZERO)
+        };
+        let check = |master: Program, server: Program| {
+            let masters = vec![MasterLevel {
+                id: MasterId(1),
+                known: Some(master.level),
+                silent: None,
+            }];
+            let (level, newest) = (master.level, master.level);
+            let programs = Programs {
+                is_from_leader: true,
+                masters: vec![(MasterId(1), master)],
+                servers: vec![ServerProgram {
+                    server: ServerId(1),
+                    name: "c1".to_owned(),
+                    program: Some(server),
+                    is_silent: false,
+                }],
+            };
+            let status = Status::new(&UpgradeStatus { level, newest, masters }, &programs.servers);
+            let checked = check_upgraded(&status, Some(&programs), &program(6, "0.5.1"));
+            checked
+                .err()
+                .map(|error| error.details().message.rsplit(": ").next().unwrap().to_owned())
+        };
+        assert_eq!(check(program(5, "0.4.0"), program(5, "0.4.0")).unwrap(), "m1, c1");
+        assert_eq!(check(program(6, "0.5.1"), program(6, "0.5.0")).unwrap(), "c1");
+        assert_eq!(check(program(6, "0.5.1"), program(6, "0.5.1")), None);
+        assert_eq!(check(program(7, "0.6.0"), program(7, "0.6.0")), None);
+    }
 
     #[test]
     fn only_the_leader_calls_a_chunkserver_silent_that_it_has_never_heard_from() {

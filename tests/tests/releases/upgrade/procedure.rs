@@ -44,10 +44,11 @@ fn follow_the_manual(release: Release) {
     let mut cluster = plan.master_tables("[timing]\nsuspect = \"3s\"").start();
     cluster.assert_stored(tool(&cluster, "gabion upload - /before").run_with(b"before"));
     cluster.use_programs(None);
-    let [next, finish, check] = &commands("operate/upgrade.md", "Upgrade the servers")[..] else {
+    let [next, finish] = &commands("operate/upgrade.md", "Upgrade the servers")[..] else {
         panic!("the procedure has other commands");
     };
 
+    tool(&cluster, finish).run().fails(4, &["release"]);
     let mut restarted = Vec::new();
     loop {
         let step = tool(&cluster, next).args(["-o", "json"]).run().ok().json();
@@ -76,7 +77,7 @@ fn follow_the_manual(release: Release) {
     assert_eq!(restarted.len(), 6, "{restarted:?}");
 
     let _ = tool(&cluster, finish).run().ok();
-    let done = tool(&cluster, check).run().ok().text();
+    let done = tool(&cluster, next).run().ok().text();
     assert!(done.starts_with("nothing to upgrade"), "{done}");
     assert_eq!(cluster.status().level, LEVEL_MAX);
     assert_eq!(tool(&cluster, "gabion cat /before").run().ok().text(), "before");

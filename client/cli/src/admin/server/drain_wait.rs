@@ -86,8 +86,11 @@ fn judge(plan: &ServerPlan) -> Drain {
 /// Waits until the server of `first`, the plan from before the wait, is drained.
 ///
 /// Fails if the drain is cancelled, or is blocked without any progress for as long as the client waits for an unavailable
-/// cluster. That time covers a chunkserver's restart, and a new leader that has not heard from all chunkservers yet.
-pub(super) async fn wait(context: &Context, first: &ServerPlan) -> Result<(), Failure> {
+/// cluster. That time covers a chunkserver's restart, and a new leader that has not heard from all chunkservers yet. It also
+/// fails once the `limit` has passed.
+pub(super) async fn wait(context: &Context, first: &ServerPlan, limit: Option<Duration>) -> Result<(), Failure> {
+    let began = Instant::now();
+    let time_left = || limit.map_or(Duration::MAX, |limit| limit.saturating_sub(began.elapsed()));
     let (server, name) = (first.server.info.server, text::printable(&first.server.info.name));
     // Advice uses the number, because a name stands for the newest server that has it.
     let (mut reporter, mut left, mut blocked_since) = (Reporter::default(), (u64::MAX, 0), None);
@@ -101,7 +104,7 @@ pub(super) async fn wait(context: &Context, first: &ServerPlan) -> Result<(), Fa
                 context.say(&format!("{name} was removed"));
                 return Ok(());
             }
-            Err(error) if error.is_retryable() => {
+            Err(error) if error.is_retryable() && !time_left().is_zero() => {
                 reporter.report(context, format!("waiting for the masters: {error}"));
                 blocked_since = None;
                 tokio::time::sleep(POLL.0).await;
@@ -143,9 +146,16 @@ pub(super) async fn wait(context: &Context, first: &ServerPlan) -> Result<(), Fa
             context,
             format!("{name}: {}{}", progress(&plan), outlook.unwrap_or_default()),
         );
-        match obstacle.filter(|_| !has_progressed) {
+        let is_late = time_left().is_zero();
+        match obstacle.filter(|_| !has_progressed || is_late) {
+            None if is_late => {
+                let message = format!("the drain of {name} has not finished in time: {}", progress(&plan));
+                let help =
+                    format!("the drain continues; to wait for it, run `gabion admin server drain {server} --wait`");
+                return Err(Failure::code(ErrorCode::Busy, message, help));
+            }
             None => blocked_since = None,
-            Some(_) if blocked_since.get_or_insert(asked).elapsed() < context.timeout => {}
+            Some(_) if !is_late && blocked_since.get_or_insert(asked).elapsed() < context.timeout => {}
             Some(Obstacle { code, reason, help }) => {
                 let help = format!(
                     "{help}. The drain then resumes automatically; to wait for it, run `gabion admin server drain \
@@ -158,7 +168,7 @@ pub(super) async fn wait(context: &Context, first: &ServerPlan) -> Result<(), Fa
                 ));
             }
         }
-        tokio::time::sleep(pause).await;
+        tokio::time::sleep(pause.min(time_left())).await;
     }
 }
 
