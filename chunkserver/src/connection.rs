@@ -13,7 +13,7 @@ use gabion_protocol::erasure::PROXY;
 use gabion_protocol::frame::{Frame, Kind};
 use gabion_protocol::keys::Role;
 use gabion_protocol::limits::STREAMS_PER_CONNECTION_MAX;
-use gabion_protocol::messages::data::{ReplicaRecord, Request, Response, deferral};
+use gabion_protocol::messages::data::{ReplicaCheck, ReplicaRecord, Request, Response, deferral};
 use gabion_protocol::messages::{Answer, encode};
 use gabion_protocol::net::{Connection, Incoming, Outgoing};
 use gabion_protocol::token::{Grant, Mode, Token};
@@ -25,6 +25,7 @@ use tokio_util::task::TaskTracker;
 use crate::account::{Account, charge};
 use crate::counters::Operation;
 use crate::erasure::{Proxy, Purpose};
+use crate::masking::mask;
 use crate::pipeline::{AppendRequest, Inbox, MemoryShare, Pipeline, Queueing, Sender, Writer, probe_peer, stopping};
 use crate::storage::{Data, DiskError};
 use crate::throttle::Priority;
@@ -235,10 +236,13 @@ impl ConnectionHandler {
                 let proxy = self.proxy.clone();
                 self.spawn(Operation::Other, room, stream, async move {
                     let grant = reading(&pipeline, &token)?;
-                    let verdict = match grant.replica {
+                    let mut verdict = match grant.replica {
                         PROXY => Box::pin(proxy.verify(grant.chunk)).await?,
                         replica => pipeline.store.verify(grant.chunk, replica).await?,
                     };
+                    if let ReplicaCheck::Good { crc, .. } = &mut verdict {
+                        *crc = visible_crc(&pipeline, &grant, *crc);
+                    }
                     Ok(Response::Verified(verdict))
                 });
             }
@@ -377,13 +381,20 @@ async fn read(
     stream: u64,
 ) -> Result<Outgoing, WireError> {
     let grant = reading(pipeline, &token)?;
-    let blocks = match grant.replica {
+    let mut blocks = match grant.replica {
         PROXY => Box::pin(proxy.read(grant.chunk, offset, length, purpose)).await?,
         replica => {
             let blocks = pipeline.store.read(grant.chunk, replica, offset, length).await;
             blocks.map_err(|error| refusal(pipeline, &grant, &error))?
         }
     };
+    if let Some(visible) = grant.range()
+        && (blocks.offset < visible.start || visible.end < blocks.end())
+    {
+        let bytes = Box::pin(pipeline.store.bytes_of((grant.chunk, grant.replica), &blocks)).await;
+        let bytes = bytes.map_err(|error| refusal(pipeline, &grant, &error))?;
+        blocks.data = Data::Bytes(mask(&bytes, &mut blocks.crcs, blocks.offset, &visible));
+    }
     let bytes_read = match purpose {
         Purpose::Client => &pipeline.counters.client_bytes,
         Purpose::Background => &pipeline.counters.replication_bytes,
@@ -392,7 +403,7 @@ async fn read(
         offset: blocks.offset,
         crcs: blocks.crcs,
         chunk_length: blocks.chunk_length,
-        chunk_crc: blocks.chunk_crc,
+        chunk_crc: visible_crc(pipeline, &grant, blocks.chunk_crc),
     }));
     let bytes = match &blocks.data {
         Data::Bytes(payload) => payload.len(),
@@ -442,7 +453,14 @@ fn refusal(pipeline: &Pipeline, grant: &Grant, error: &DiskError) -> WireError {
 /// Returns what the index has about a replica.
 async fn describe(pipeline: &Pipeline, token: &Token) -> Answer<ReplicaRecord> {
     let grant = reading(pipeline, token)?;
-    Ok(pipeline.store.describe(grant.chunk, grant.replica).await?)
+    let mut record = pipeline.store.describe(grant.chunk, grant.replica).await?;
+    record.crc = visible_crc(pipeline, &grant, record.crc);
+    Ok(record)
+}
+
+/// Returns what the holder of `grant` may know about the CRC of its chunk.
+fn visible_crc(pipeline: &Pipeline, grant: &Grant, stored: u32) -> u32 {
+    grant.visible_crc(stored, &pipeline.masters.token_key())
 }
 
 /// Checks the right to read, before any IO.

@@ -5,6 +5,7 @@
 //! | [`storage`] | chunks on disks: nothing is acknowledged that a power cut could take back |
 //! | `pipeline` | writes along a chain of servers: check, forward and store at the same time |
 //! | `connection` | one connection: requests and streams, none of which waits for another |
+//! | `masking` | hides the bytes of a chunk that a token does not cover |
 //! | `account` | tells for which key a task works, so that keys take turns |
 //! | `scrub` | re-reads every replica once in a period |
 //! | `balance` | moves replicas from fuller disks of this server to emptier ones |
@@ -30,6 +31,7 @@ mod counters;
 mod erasure;
 mod foreground;
 mod http;
+mod masking;
 pub mod masters;
 pub mod offline;
 pub mod peers;

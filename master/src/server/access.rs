@@ -14,12 +14,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use gabion_protocol::Feature;
 use gabion_protocol::config::Span;
 use gabion_protocol::ids::{ChunkId, ClusterId, ReplicaNumber, ServerId, SessionId, StateTime, Timeline};
 use gabion_protocol::keys::{Identity, Key, Role, Ticket, wrap_connection_key};
 use gabion_protocol::limits::{REPLICATION_SOURCES_MAX, TICKET_MS};
-use gabion_protocol::messages::master::{ChunkGrant, Entry, Located, Replica, ReplicaSource, ServerAccess, ServerInfo};
-use gabion_protocol::token::{Grant, Mode, Token};
+use gabion_protocol::messages::master::{
+    ChunkGrant, Entry, Extent, Located, Replica, ReplicaSource, ServerAccess, ServerInfo,
+};
+use gabion_protocol::token::{Grant, Mode, Token, crc_of_range};
 
 use crate::heartbeat_rows::HeartbeatRowsCache;
 use crate::server_rows::ServerRows;
@@ -117,6 +120,8 @@ pub(super) struct Signer<'a> {
     pub(super) token_ms: u64,
     /// How long a token to read is valid, in milliseconds.
     read_ms: u64,
+    /// Whether a token for an extent is limited to the bytes that the file shows.
+    limits_ranges: bool,
     timeline: Timeline,
     /// The shared table of chunkservers, unless it is outdated. It is at least as new as `rows`, and cheaper to search.
     table: Option<Arc<ServerRows>>,
@@ -149,6 +154,7 @@ impl<'a> Signer<'a> {
             now: read::now(rows)?,
             token_ms,
             read_ms: read_ms.unwrap_or(token_ms),
+            limits_ranges: rows.rights().is_some() && read::level(rows)? >= Feature::SafeDefaults.level(),
             timeline: restored::token_timeline(rows)?,
             table: keys.heartbeat_rows.current_servers(),
             servers: BTreeMap::new(),
@@ -289,12 +295,28 @@ impl<'a> Signer<'a> {
         // An encoded chunk yields several extents. If the page is cut, the client must know, or it would read the rest as zeros.
         more |= extents.len() > limit;
         extents.truncate(limit);
+        if self.limits_ranges {
+            extents.iter_mut().for_each(|extent| self.limit_to_range(extent));
+        }
         Ok(Located {
             entry,
             extents,
             servers: Vec::new(),
             more,
         })
+    }
+
+    /// Limits the tokens of `extent` to its own bytes. The rest of its chunk was truncated or overwritten, or belongs to another file.
+    fn limit_to_range(&self, extent: &mut Extent) {
+        let range = extent.chunk_offset..extent.chunk_offset + extent.length;
+        if range == (0..extent.chunk_length) {
+            return;
+        }
+        for replica in &mut extent.replicas {
+            let (_, key) = &self.servers[&replica.server];
+            replica.token = Token::sign(replica.token.grant.limited_to(&range, extent.chunk_crc, key), key);
+        }
+        extent.chunk_crc = crc_of_range(&range);
     }
 
     /// Returns how to reach every chunkserver for which this signer has made a token.

@@ -139,6 +139,8 @@ pub enum Purpose {
     Timeline,
     /// Deriving the key that a client proves in another cluster.
     Guest,
+    /// The CRC of a chunk, in a token that is limited to a range.
+    HiddenCrc,
 }
 
 impl Purpose {
@@ -155,6 +157,7 @@ impl Purpose {
             Self::Revocations => b"gabion revocations v1",
             Self::Timeline => b"gabion timeline v1",
             Self::Guest => b"gabion guest v1",
+            Self::HiddenCrc => b"gabion hidden crc v1",
         }
     }
 }

@@ -5,15 +5,20 @@ use std::cell::Cell;
 
 use bytes::Bytes;
 use gabion_protocol::access::S3_SECRET_ATTRIBUTE;
+use gabion_protocol::checksum::{block_crcs, crc};
+use gabion_protocol::frame::Kind;
+use gabion_protocol::hello::Target;
 use gabion_protocol::ids::{RequestId, SessionId};
+use gabion_protocol::keys::{KeyFile, Role, unwrap_connection_key};
+use gabion_protocol::messages::data;
 use gabion_protocol::messages::master::{
     AttributeFilter, Change, ChangeOptions, Edit, EditAction, FileChange, Freshness, MetadataQuery, MetadataRead, Op,
     PlacementRequest, Query, QueryOptions, Request, Response, Seal, SessionCommand, SharedChunk, TrashRef,
 };
-use gabion_protocol::net::Connection;
+use gabion_protocol::net::{Connection, Dialer, dial};
 use gabion_protocol::{ErrorCode, Ino, WireError};
 use gabion_tests::cluster::fs_path;
-use gabion_tests::{Cluster, DEADLINE};
+use gabion_tests::{Cluster, DEADLINE, MIB, content};
 
 use super::{User, code, operate, start, two_teams};
 
@@ -254,6 +259,76 @@ fn the_trash_symlinks_snapshots_and_errors_reveal_nothing() {
             outcome.stderr.replace(path, "PATH")
         });
         assert_eq!(taken, free);
+    }
+}
+
+#[test]
+fn a_token_gives_only_the_bytes_that_its_file_shows() {
+    let cluster = start(Cluster::plan().masters(1));
+    let (ann, _) = two_teams(&cluster);
+    let (raw, key) = (Raw::new(&cluster, &ann), KeyFile::load(&ann.0.key_file).unwrap().key);
+    // A chunkserver keeps a small chunk in its log, and a large one in a file.
+    for (path, length, kept) in [("/shared/small", 1000, 10), ("/shared/large", MIB, 100_000)] {
+        let mut bytes = content::bytes(1, length);
+        let whole_crc = crc(&bytes);
+        cluster.operator().args(["upload", "-", path]).run_with(&bytes).ok();
+        operate(&cluster, &format!("truncate {kept} {path}"));
+        assert!(ann.tool(&cluster, &format!("cat {path}")).run().ok().stdout == bytes[..kept as usize]);
+
+        let locate = Query::Locate {
+            path: fs_path(path),
+            ino: None,
+            offset: 0,
+            limit: 1,
+            session: raw.session,
+        };
+        let (Response::Located(located) | Response::LocatedFile { located, .. }) = raw.query(None, locate).unwrap()
+        else {
+            panic!("{path} was not located");
+        };
+        let (extent, token) = (&located.extents[0], located.extents[0].replicas[0].token);
+        assert_ne!(extent.chunk_crc, whole_crc, "the CRC would confirm a guess");
+        let mut servers = located.servers.iter();
+        let access = servers.find(|access| access.server == token.grant.server).unwrap();
+        let dialer = Dialer {
+            identity: access.ticket.bearer.clone(),
+            key: unwrap_connection_key(&key, &access.ticket, &access.wrapped_key),
+            ticket: Some(access.ticket.clone()),
+            target: Target {
+                role: Role::Chunkserver,
+                id: None,
+            },
+            ..cluster.dialer()
+        };
+        let connection = cluster
+            .runtime()
+            .block_on(dial(&access.address, &dialer, DEADLINE))
+            .unwrap();
+        let ask = |request: data::Request| {
+            let call = connection.call::<_, data::Response>(Kind::DataRequest, &request, Bytes::new(), DEADLINE);
+            cluster.runtime().block_on(call)
+        };
+        let read = |token| data::Request::Read {
+            token,
+            offset: 0,
+            length: MIB as u32,
+        };
+        bytes[kept as usize..].fill(0);
+        let (response, payload) = ask(read(token)).unwrap();
+        let expected = data::Response::Blocks {
+            offset: 0,
+            crcs: block_crcs(&bytes),
+            chunk_length: extent.chunk_length,
+            chunk_crc: extent.chunk_crc,
+        };
+        assert!(response == expected && payload == bytes, "{path}: {response:?}");
+        for request in [data::Request::Verify { token }, data::Request::Describe { token }] {
+            let answer = format!("{:?}", ask(request).unwrap().0);
+            assert!(answer.contains(&format!("crc: {}", extent.chunk_crc)), "{answer}");
+        }
+        let mut unlimited = token;
+        unlimited.grant.session = raw.session;
+        assert_eq!(code(ask(read(unlimited))), ErrorCode::BadToken);
     }
 }
 

@@ -4,6 +4,7 @@
 
 use std::fs::File;
 use std::ops::Range;
+use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -52,6 +53,12 @@ impl Blocks {
             data,
         }
     }
+
+    /// Returns the offset in the chunk that follows the last block.
+    pub(crate) fn end(&self) -> u64 {
+        self.chunk_length
+            .min(self.offset + (self.crcs.len() * BLOCK_BYTES) as u64)
+    }
 }
 
 /// The bytes of [`Blocks`], in memory or in a file.
@@ -96,6 +103,21 @@ impl Store {
             }
             read => read,
         }
+    }
+
+    /// Returns the bytes of `blocks`, which [`Self::read`] or a proxy has returned, in memory.
+    pub(crate) async fn bytes_of(&self, (chunk, replica): ReplicaId, blocks: &Blocks) -> Result<Bytes, DiskError> {
+        let (file, mut bytes) = match &blocks.data {
+            Data::Bytes(bytes) => return Ok(bytes.clone()),
+            Data::File { file, len } => (Arc::clone(file), vec![0; *len]),
+        };
+        let disk = self.entry(chunk, replica).await?.found.disk;
+        let (path, offset) = (chunk_path(&disk.dir, chunk), blocks.offset);
+        let read = move || match file.read_exact_at(&mut bytes, offset) {
+            Ok(()) => Ok(Bytes::from(bytes)),
+            Err(error) => Err(DiskError::io("read", &path, error)),
+        };
+        disk.reads.run(read).await
     }
 
     /// As [`Self::read`], for a replica that is known or found to be damaged.

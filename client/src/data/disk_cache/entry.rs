@@ -34,6 +34,13 @@ impl Key {
         Self { name, chunk_length }
     }
 
+    /// Returns the key of the chunk as a token that is limited to `range` shows it, with zeros around that range.
+    pub(crate) fn limited_to(mut self, range: Option<Range<u64>>) -> Self {
+        self.name
+            .extend(range.map(|range| format!("-{:x}-{:x}", range.start, range.end)));
+        self
+    }
+
     /// Returns where the byte at `offset` of the chunk lies in the file.
     fn position(&self, offset: u64) -> u64 {
         self.chunk_length.div_ceil(BLOCK) * CHECKSUM_BYTES + offset

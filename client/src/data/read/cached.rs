@@ -103,7 +103,8 @@ impl FileReader {
 
     fn key_of(&self, extent: &Extent) -> Key {
         let cluster = self.0.client.config.key.cluster;
-        Key::new(cluster, extent.chunk, extent.chunk_length, extent.chunk_crc)
+        let range = extent.replicas.first().and_then(|replica| replica.token.grant.range());
+        Key::new(cluster, extent.chunk, extent.chunk_length, extent.chunk_crc).limited_to(range)
     }
 
     fn cache_for(&self, extent: &Extent) -> Option<(&DiskCache, Key)> {
