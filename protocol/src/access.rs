@@ -26,7 +26,7 @@ pub enum Right {
     Read,
     /// Create, change, rename and remove files and directories.
     Write,
-    /// Control snapshots, versioning, mirrors, imports, governance retentions and legal holds.
+    /// Control snapshots, versions, the trash, mirrors, imports, governance retentions and legal holds.
     Manage,
 }
 

@@ -125,6 +125,12 @@ impl Access {
     }
 }
 
+/// Returns whether any of `capabilities` has the mount option `now`.
+pub(crate) fn bypasses_trash(capabilities: &[VolumeCapability]) -> bool {
+    let mut parsed = capabilities.iter().flat_map(|one| Access::parse(Some(one)));
+    parsed.any(|access| access.options.iter().any(|option| option == "--now"))
+}
+
 fn says(context: &Strings, access: &str) -> bool {
     context.get(ACCESS_ENTRY).is_some_and(|found| found == access)
 }

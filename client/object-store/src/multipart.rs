@@ -102,7 +102,7 @@ impl MultipartStore for GabionStore {
         };
         let made = made.map_err(|error| convert::error(location, error))?;
         // The object is there, and must not be reported as failed.
-        if let Err(error) = self.without_symlinks.delete_all(&directory).await {
+        if let Err(error) = self.without_symlinks.discard_all(&directory).await {
             tracing::warn!(%directory, %error, "failed to delete the parts of a completed multipart upload");
         }
         Ok(convert::put_result(&made))
@@ -110,7 +110,7 @@ impl MultipartStore for GabionStore {
 
     async fn abort_multipart(&self, location: &Path, id: &MultipartId) -> Result<()> {
         let (directory, _) = self.find_upload(location, id).await?;
-        let removed = self.without_symlinks.delete_all(&directory).await;
-        removed.map(drop).map_err(|error| convert::error(location, error))
+        let removed = self.without_symlinks.discard_all(&directory).await;
+        removed.map_err(|error| convert::error(location, error))
     }
 }

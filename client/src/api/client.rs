@@ -296,6 +296,7 @@ impl Client {
     /// [`Client::move_to_trash`] is the removal that can be undone.
     ///
     /// # Errors
+    /// [`ErrorCode::WrongRole`] if this would bypass the trash and the key lacks `manage`,
     /// [`ErrorCode::NotFound`] if there is nothing at `path`, [`ErrorCode::NotEmpty`] if a directory holds entries, has
     /// snapshots or is being copied, [`ErrorCode::InvalidArgument`] for the root, [`ErrorCode::ReadOnly`] in a
     /// snapshot, and any error of reaching the masters ([`Error`]).

@@ -201,9 +201,20 @@ impl Records {
     }
 
     pub(crate) async fn remove(&self, group: &str, token: &str) -> Result<(), Error> {
-        match self.client.delete(&self.path(group, token)?).await {
+        let path = self.path(group, token)?;
+        let mut removed = self.client.delete(&path).await.map(drop);
+        if removed
+            .as_ref()
+            .is_err_and(|error| error.code() == gabion_client::ErrorCode::WrongRole)
+        {
+            // This key must use the trash. The record is emptied first, so that restoring it brings no access back.
+            let change = AttributeChange::Remove { name: attribute() };
+            removed = self.client.change_attributes(&path, change).await.map(drop);
+            removed = self.client.move_to_trash(&path).await.and(removed);
+        }
+        match removed {
             Err(error) if error.is_not_found() => Ok(()),
-            deleted => deleted.map(drop),
+            removed => removed,
         }
     }
 
@@ -222,7 +233,7 @@ impl Records {
                         .stat(&path, filter)
                         .await
                         .is_ok_and(|found| found.attribute(&attribute()).is_some())
-                    && let Err(error) = self.client.delete(&path).await
+                    && let Err(error) = self.client.discard_all(&path).await
                 {
                     tracing::debug!(%error, "cannot delete an expired record");
                 }

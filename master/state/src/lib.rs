@@ -378,7 +378,7 @@ fn carry_out(tx: &mut Tx<'_>, request: &ClientRequest) -> Result<Outcome, ApplyE
         ClientCommand::AbortUpload { upload, generation } => upload_end::abort(tx, claim(upload, generation)),
         ClientCommand::Renew { uploads } => uploads::renew(tx, session, uploads),
         ClientCommand::Rename { from, to, replace } => names::rename(tx, from, to, *replace),
-        ClientCommand::Remove { path, recursive } => names::remove(tx, path, *recursive),
+        ClientCommand::Remove { path, recursive } => trash::bypass(tx, path, *recursive, request.wall_ms),
         ClientCommand::ReportDamage {
             chunk,
             server,

@@ -60,7 +60,8 @@ pub(crate) async fn run(client: &Client, arguments: &Grants) -> Result<Vec<Compa
     let grant = KeyChange::Grant {
         names: names.clone(),
         path: path.clone(),
-        right: Right::Write,
+        // The steps delete their files permanently.
+        right: Right::Manage,
     };
     operator.change_keys(grant, true).await?;
     let mut turn = 0;

@@ -20,7 +20,10 @@ impl Controller {
 
         let mut record = match self.record(&id).await? {
             Some(record) => record,
-            None => self.begin(&id, content.clone(), sizes.chosen()).await?,
+            None => {
+                let bypasses_trash = capability::bypasses_trash(&request.volume_capabilities);
+                self.begin(&id, content.clone(), sizes.chosen(), bypasses_trash).await?
+            }
         };
         if record.state == State::Deleted {
             return Err(Code::AlreadyExists.because(format!("a deleted volume still has the name {id}")));
@@ -51,7 +54,7 @@ impl Controller {
         Ok(CreateVolumeResponse { volume })
     }
 
-    async fn begin(&self, id: &str, content: Content, bytes: u64) -> Result<Record, Status> {
+    async fn begin(&self, id: &str, content: Content, bytes: u64, bypasses_trash: bool) -> Result<Record, Status> {
         let directory = self.directory(id)?;
         if self.client.create_dir_all(&directory).await?.children > 0 {
             return Err(Code::AlreadyExists.because(format!("{directory} exists, but is not a volume")));
@@ -63,6 +66,7 @@ impl Controller {
             key: keys::first_name(id)?,
             fenced_key: None,
             snapshots: Vec::new(),
+            bypasses_trash,
         };
         self.store(id, &record).await?;
         Ok(record)

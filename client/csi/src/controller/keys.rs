@@ -40,7 +40,13 @@ impl Record {
 impl Controller {
     /// Grants the volume to its key, and stores that key in its Secret.
     pub(super) async fn admit(&self, id: &str, record: &Record) -> Result<(), Status> {
-        let (names, path, right) = (vec![record.key.clone()], self.data(id)?, Right::Write);
+        // The volume's snapshots belong to the directory above, so neither right reaches them.
+        let right = if record.bypasses_trash {
+            Right::Manage
+        } else {
+            Right::Write
+        };
+        let (names, path) = (vec![record.key.clone()], self.data(id)?);
         let grant = KeyChange::Grant { names, path, right };
         self.client.operator().change_keys(grant, true).await?;
         self.store_secret(id, record).await

@@ -35,6 +35,9 @@ pub(super) struct Record {
     /// The snapshots that the driver has taken under names that Kubernetes would not choose.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) snapshots: Vec<String>,
+    /// Whether the volume was created with the mount option `now`, for which its key needs `manage`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) bypasses_trash: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

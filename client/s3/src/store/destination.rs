@@ -153,7 +153,7 @@ impl<'a> Destination<'a> {
         };
         let moved = self.publish(rename).await;
         if moved.is_err()
-            && let Err(error) = store::optional(names.delete(staged, ChangeOptions::default()).await)
+            && let Err(error) = store::optional(names.discard(staged, ChangeOptions::default()).await)
         {
             tracing::warn!(%error, "cannot delete the temporary file of a failed upload");
         }

@@ -239,7 +239,7 @@ impl Bucket {
     /// Deletes `path` and its contents permanently, if it exists. Fails if the masters cannot be reached, or refuse it. The path must
     /// come from a lookup or a listing, because the masters refuse symlinks in it only from feature level 4 on.
     pub(crate) async fn delete_tree(&self, path: &FsPath) -> S3Result {
-        optional(self.without_symlinks.delete_all(path).await).map_err(from_cluster)?;
+        optional(self.without_symlinks.discard_all(path).await).map_err(from_cluster)?;
         Ok(())
     }
 

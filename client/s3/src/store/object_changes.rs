@@ -129,7 +129,7 @@ pub(crate) async fn replace_by_copy(
     change.attributes.modified_ms = Some(modified_ms);
     let moved = names.move_over(&staged, Ino::ROOT, path, change).await;
     if moved.is_err()
-        && let Err(error) = store::optional(names.delete(&staged, ChangeOptions::default()).await)
+        && let Err(error) = store::optional(names.discard(&staged, ChangeOptions::default()).await)
     {
         tracing::warn!(%error, "cannot delete the temporary copy of an object");
     }

@@ -271,6 +271,14 @@ impl At {
         self.remove(path, EditAction::Remove, options).await
     }
 
+    /// Deletes a temporary file as [`Self::delete`] does, or moves it to the trash if the key may not bypass that.
+    pub async fn discard(&self, path: &FsPath, options: ChangeOptions) -> Result<(), Error> {
+        match self.delete(path, options.clone()).await {
+            Err(error) if error.code() == ErrorCode::WrongRole => self.move_to_trash(path, options).await,
+            deleted => deleted,
+        }
+    }
+
     /// Moves a file, symlink or empty directory to the trash, where a file can be read by its inode but not written.
     /// [`ChangeOptions::keep_open`] counts only if the cluster keeps no trash.
     pub async fn move_to_trash(&self, path: &FsPath, options: ChangeOptions) -> Result<(), Error> {

@@ -54,6 +54,17 @@ impl Client {
         }
     }
 
+    /// Deletes temporary files as [`Client::delete_all`] does, or moves them to the trash if the key may not bypass that.
+    ///
+    /// # Errors
+    /// As [`Client::move_all_to_trash`].
+    pub async fn discard_all(&self, path: &FsPath) -> Result<(), Error> {
+        match self.delete_all(path).await {
+            Err(error) if error.code() == ErrorCode::WrongRole => self.move_all_to_trash(path).await.map(drop),
+            deleted => deleted.map(drop),
+        }
+    }
+
     pub(crate) async fn trash_at(&self, path: &FsPath, recursive: bool) -> Result<Trashed, Error> {
         let what = || format!("cannot remove {path}");
         let op = Op::MoveToTrash {

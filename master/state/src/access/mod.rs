@@ -18,6 +18,7 @@
 //! | [`requests`] | the table with the rule for every command and query |
 //! | [`paths`], `inodes` | the checks of paths and of inode numbers |
 //! | `past` | the right to read the history of a directory |
+//! | `protection` | what a key needs to destroy snapshots, versions and the trash |
 //! | [`room`] | how much of a shared table a key may fill |
 //! | `holdings` | how many sessions and uploads it may have |
 //! | [`audit`] | who removed, replaced or renamed what |
@@ -33,6 +34,7 @@ pub(super) mod inodes;
 pub mod keys;
 pub(super) mod past;
 pub mod paths;
+pub(super) mod protection;
 pub mod requests;
 pub mod room;
 pub(super) mod uses;

@@ -3,17 +3,27 @@
 //! A request for a longer lock is refused. A lock that the masters derive from an earlier setting, or copy from another cluster, is
 //! cut to the limit instead, because a refusal would stop all writes or the mirror.
 //!
+//! Without an operator's limit, a client key can ask for a year at most. That default cuts nothing, because nobody has chosen it.
+//!
 //! Invariant: the limit never shortens a lock that exists.
+
+use gabion_protocol::Feature;
+use gabion_protocol::keys::Role;
 
 use crate::commands::reply::VersionRefusal;
 use crate::key::RetentionLimitKey;
 use crate::rows::RowsError;
 use crate::tx::{ApplyError, Tx};
 
+/// The longest lock that a client key can ask for unless an operator has set a limit: 366 days **[format]**.
+const CLIENT_LIMIT_MS: u64 = 366 * 24 * 60 * 60 * 1000;
+
 /// Refuses a lock of `ms` milliseconds if that is beyond the limit.
 pub(crate) fn check(tx: &Tx<'_>, ms: u64) -> Result<(), ApplyError> {
-    match cut(tx, ms)? {
-        limit_ms if limit_ms < ms => Err(VersionRefusal::BeyondLimit { limit_ms }.into()),
+    let is_client = tx.sender.is_some_and(|sender| sender.key.role == Role::Client);
+    let default = (is_client && tx.world.level >= Feature::SafeDefaults.level()).then_some(CLIENT_LIMIT_MS);
+    match tx.get(&RetentionLimitKey)?.map(|limit| limit.0).or(default) {
+        Some(limit_ms) if limit_ms < ms => Err(VersionRefusal::BeyondLimit { limit_ms }.into()),
         _ => Ok(()),
     }
 }

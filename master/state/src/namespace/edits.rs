@@ -279,7 +279,7 @@ fn act(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, target: &Target, wall_m
             )
         }
         EditAction::Version(action) => actions::run(tx, path?, *action),
-        EditAction::Remove => names::remove(tx, path?, false),
+        EditAction::Remove => trash::bypass(tx, path?, false, wall_ms),
         EditAction::MoveToTrash => trash::put(tx, path?, false, wall_ms),
         EditAction::Write(changes) => {
             let file = found()?;

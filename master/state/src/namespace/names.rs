@@ -16,7 +16,7 @@ use super::totals::Weight;
 use super::unlinked::Top;
 use super::{removed_directories, unlinked};
 use crate::access::paths::{self, Need};
-use crate::access::{audit, inodes};
+use crate::access::{audit, inodes, protection};
 use crate::commands::reply::{Outcome, Refusal};
 use crate::key::{Body, Content, Dentry, DentryKey, Inode, InodeKey, Total, TotalKey};
 use crate::lookup;
@@ -131,6 +131,7 @@ pub(crate) fn rename(tx: &mut Tx<'_>, from: &FsPath, to: &FsPath, replace: bool)
     }
     let parent = find_directory(tx.rows(), &above)?;
     if source.directory {
+        protection::require_to_move(tx, from, source.ino)?;
         stand_ins::refuse_unfinished(tx, source.ino, (parent, name))?;
     }
     if let Some(target) = tx.get(&DentryKey::new(parent, name))? {

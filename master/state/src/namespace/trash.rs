@@ -25,8 +25,8 @@ pub(crate) use super::trash_rows::{path_key, terms, total};
 use super::trashed_trees::Found;
 use super::unlinked;
 use super::{entries, names, trashed_trees};
-use crate::access::audit;
 use crate::access::paths::{self, Need};
+use crate::access::{audit, protection};
 use crate::assertions::deduct;
 use crate::commands::reply::{Outcome, Refusal, VersionRefusal};
 use crate::key::{
@@ -90,6 +90,32 @@ pub(crate) fn put(tx: &mut Tx<'_>, path: &FsPath, recursive: bool, wall_ms: i64)
         bytes: weight.bytes,
         keep_ms,
     })
+}
+
+/// Removes a file, directory or symlink permanently, for a client that has asked for that.
+///
+/// A program in a mount has not asked, and its removal must not fail. So if the key may not bypass the trash, a mutation uses it.
+pub(crate) fn bypass(tx: &mut Tx<'_>, path: &FsPath, recursive: bool, wall_ms: i64) -> Result<Outcome, ApplyError> {
+    if tx.rows().rights().is_some() {
+        let found = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Keep, Need::Name)?;
+        match require_to_bypass(tx, found, names::removable(tx.rows(), found, recursive)?) {
+            Err(ApplyError::Refused(_)) if tx.mutation_time.is_some() => return put(tx, path, recursive, wall_ms),
+            checked => checked?,
+        }
+    }
+    names::remove(tx, path, recursive)
+}
+
+/// Refuses to remove `ino` from `path` permanently, unless the sender manages that path or the trash would protect no file.
+pub(crate) fn require_to_bypass(tx: &Tx<'_>, path: &FsPath, ino: Ino) -> Result<(), ApplyError> {
+    if let Err(denial) = protection::require(tx, path)
+        && terms(tx.rows())?.keep_ms > 0
+        && !(tx.require(&InodeKey(ino))?.is_directory() && entries::is_empty(tx.rows(), ino)?)
+        && !rules::govern_removal(tx, path, ino)?
+    {
+        return Err(denial.into());
+    }
+    Ok(())
 }
 
 /// Returns whether a client keeps the file `ino` open, and one command can copy it for the trash.
@@ -224,7 +250,8 @@ pub(crate) fn take(tx: &mut Tx<'_>, found: &Found) -> Result<(Inode, Weight), Ro
 }
 
 /// Deletes removals for good: they are reclaimed as soon as no client reads them. Those that are not in the trash any
-/// more are skipped: the client's list may be out of date. So are those that the key may not write.
+/// more are skipped: the client's list may be out of date. So are those that the key may not write. One that it may
+/// write but not manage refuses the command.
 pub(crate) fn empty(tx: &mut Tx<'_>, entries: &[TrashId]) -> Result<Outcome, ApplyError> {
     at_most(entries.len(), limits::BATCH_ROWS_MAX)?;
     let before = total(tx.rows())?;
@@ -235,6 +262,7 @@ pub(crate) fn empty(tx: &mut Tx<'_>, entries: &[TrashId]) -> Result<Outcome, App
         if kept.removed.0 != removed || kept.deadline <= tx.now() || !paths::allows(tx.rows(), Need::Name, &kept.path) {
             continue;
         }
+        protection::require(tx, &kept.path)?;
         if let Some((_, weight)) = forget(tx, ino)? {
             audit::record(tx, AuditAction::EmptyTrash, (&kept.path, None), weight)?;
         }

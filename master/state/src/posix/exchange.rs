@@ -3,8 +3,8 @@
 use gabion_protocol::messages::master::AuditAction;
 use gabion_protocol::path::FsPath;
 
-use crate::access::audit;
 use crate::access::paths::Need;
+use crate::access::{audit, protection};
 use crate::commands::reply::{Outcome, Refusal};
 use crate::key::InodeKey;
 use crate::namespace::names;
@@ -28,6 +28,9 @@ pub(crate) fn run(tx: &mut Tx<'_>, path: &FsPath, other: &FsPath) -> Result<Outc
     // Each inode is stored in between, because moving a versioned tree changes its files, and the other entry may be one of them.
     let mut moves = Vec::new();
     for (ino, from, to) in [(here, path, other), (there, other, path)] {
+        if tx.require(&InodeKey(ino))?.is_directory() {
+            protection::require_to_move(tx, from, ino)?;
+        }
         let (inode, weight) = names::unlink(tx, from, ino)?;
         tx.put(&InodeKey(ino), &inode);
         moves.push((ino, weight, from, to));

@@ -7,7 +7,7 @@ use gabion_protocol::path::FsPath;
 
 use super::slot::{self, Found, Slot};
 use super::{archive, large_moves, large_restores, retention, rules, succession};
-use crate::access::inodes;
+use crate::access::{inodes, protection};
 use crate::cluster::retention_limit;
 use crate::commands::reply::{Outcome, VersionRefusal};
 use crate::key::Deadline;
@@ -47,7 +47,10 @@ pub(crate) fn run(tx: &mut Tx<'_>, path: &FsPath, action: VersionAction) -> Resu
             let deleted = describe(tx, &found)?;
             match slot {
                 Some(slot) => delete(tx, &slot, &found, bypass_governance)?,
-                None => _ = names::discard(tx, found.ino, path, AuditAction::Remove)?,
+                None => {
+                    trash::require_to_bypass(tx, path, found.ino)?;
+                    names::discard(tx, found.ino, path, AuditAction::Remove)?;
+                }
             }
             Ok(deleted)
         }
@@ -76,12 +79,16 @@ fn add_marker(tx: &mut Tx<'_>, slot: &Slot, uses_trash: bool) -> Result<(), Appl
         && let Some(null) = slot::find(tx.rows(), path, Some(VersionId::Null))?
         && null.version.is_old
     {
+        protection::require(tx, path)?;
         archive::destroy(tx, slot, &null)?;
     }
     let Some(current) = slot::current(tx.rows(), path)? else {
         return succession::add_marker(tx, slot);
     };
     tx.is_removal = true;
+    if !uses_trash {
+        trash::require_to_bypass(tx, path, current.ino)?;
+    }
     if !uses_trash || rules::govern_removal(tx, path, current.ino)? {
         return names::discard(tx, current.ino, path, AuditAction::Remove).map(drop);
     }
@@ -92,7 +99,7 @@ fn add_marker(tx: &mut Tx<'_>, slot: &Slot, uses_trash: bool) -> Result<(), Appl
 }
 
 fn delete(tx: &mut Tx<'_>, slot: &Slot, found: &Found, bypass_governance: bool) -> Result<(), ApplyError> {
-    inodes::require(tx.rows(), slot.root, Right::Write)?;
+    inodes::require(tx.rows(), slot.root, protection::right_to_destroy(tx))?;
     retention::check_unlocked(tx, slot, &found.version, bypass_governance)?;
     archive::destroy(tx, slot, found)?;
     match slot::find(tx.rows(), &slot.path, None)? {

@@ -21,8 +21,8 @@ use super::stand_ins::{MARK, Progress, refuse_unfinished};
 use super::successors::{self, change_attributes};
 use super::trees::Budget;
 use super::{directories, folders, index, retention};
-use crate::access::audit;
 use crate::access::paths::Need;
+use crate::access::{audit, protection};
 use crate::commands::reply::{Outcome, Refusal, VersionRefusal};
 use crate::history::pins;
 use crate::key::{self, AttributesKey, Dentry, DentryKey, InodeKey, Key as _, MirrorKey, TotalKey};
@@ -58,6 +58,7 @@ pub(super) fn step(tx: &mut Tx<'_>, source: Ino, to: &FsPath, replace: bool) -> 
     if index::contains_versioned(tx.rows(), source)? {
         return Err(VersionRefusal::Nested.into());
     }
+    protection::require_to_move(tx, from, source)?;
     let whole = Move { source, from, to };
     let stand_in = if_allowed(names::find_directory(tx.rows(), to))?;
     let begun = match stand_in

@@ -10,7 +10,7 @@ const DENIED: i32 = 6;
 /// Commands that need more and more rights on `/teams/a`, and one that reads outside it. Together they change nothing.
 const ATTEMPTS: [&[&str]; 4] = [
     &["cat /teams/a/notes"],
-    &["touch /teams/a/work/new", "rm --now /teams/a/work/new"],
+    &["touch /teams/a/work/new", "rm /teams/a/work/new"],
     &["snapshot create /teams/a@attempt", "snapshot rm /teams/a@attempt"],
     &["cat /teams/b/notes"],
 ];

@@ -33,6 +33,11 @@ fn main() {
     let _host = released::hold_host();
     let plan = || {
         let plan = Cluster::plan().master_tables(SHORT).host(released::HOST);
+        // The sample locks versions for decades. Releases before 0.5.0 allow that by default.
+        let plan = match programs {
+            None => plan.master_tables("cluster.max_retention = \"36525d\""),
+            Some(_) => plan,
+        };
         programs
             .iter()
             .map(Path::new)

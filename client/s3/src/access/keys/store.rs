@@ -184,7 +184,7 @@ impl KeyStore {
         self.list().await?;
         let (names, path) = (self.names(), self.directory.join(name)?);
         let was_guest = mirror::withdraw_guest_s3_key(&self.client, &self.root, name).await?;
-        let deleted = store::optional(names.delete(&path, ChangeOptions::default()).await)?;
+        let deleted = store::optional(names.discard(&path, ChangeOptions::default()).await)?;
         deleted
             .or_else(|| was_guest.then_some(()))
             .ok_or_else(|| self.missing(name))

@@ -26,6 +26,8 @@ mod hard_links;
 #[cfg(test)]
 mod key_changes;
 #[cfg(test)]
+mod protection;
+#[cfg(test)]
 mod room;
 #[cfg(test)]
 mod sample_commands;
