@@ -32,6 +32,16 @@ fn load(text: &str, flags: &[&str]) -> Result<Config, String> {
 }
 
 #[test]
+fn a_new_cluster_is_closed_by_default() {
+    let cluster = load(EXAMPLE, &[]).unwrap().cluster;
+    assert_eq!(cluster.tls, gabion_protocol::tls::TlsMode::Require);
+    assert_eq!(
+        cluster.default_access,
+        gabion_protocol::messages::master::DefaultAccess::None
+    );
+}
+
+#[test]
 fn the_example_is_fine_and_its_own_addresses_come_from_the_list() {
     let config = load(EXAMPLE, &[]).unwrap();
     assert_eq!(config.raft_address(), "m1.example:7101");

@@ -3,11 +3,13 @@
 use gabion_protocol::Feature;
 use gabion_protocol::health::Event;
 use gabion_protocol::ids::{ClusterId, Timeline};
-use gabion_protocol::messages::master::RETENTION_MAX;
+use gabion_protocol::keys::{Identity, Role};
+use gabion_protocol::messages::master::{DefaultAccess, KeyChange};
 use gabion_protocol::tls::TlsMode;
 
 use crate::config::Config;
 use crate::settings::{RETENTION_KEY, TLS_KEY, command_for};
+use gabion_state::access::keys;
 use gabion_state::events::note;
 use gabion_state::locks::LockCommand;
 use gabion_state::rows::{Rows, RowsError};
@@ -41,12 +43,12 @@ pub(crate) fn initial_settings(config: &Config, rows: &dyn Rows, wall_ms: i64) -
     Ok(commands)
 }
 
-/// Returns the commands that give a new cluster the configured TLS mode and limit on retentions, if its feature level allows
-/// them and it has none yet.
+/// Returns the commands that give a new cluster the configured TLS mode, limit on retentions and default access, if its feature
+/// level allows them and it has none yet.
 pub(crate) fn settings_for_level(config: &Config, rows: &dyn Rows, wall_ms: i64) -> Result<Vec<Command>, RowsError> {
     let (set, level, cluster) = (settings::stored(rows)?, read::level(rows)?, &config.cluster);
     let tls = (cluster.tls != TlsMode::Off).then(|| cluster.tls.to_string());
-    let limit = (cluster.max_retention.millis() != RETENTION_MAX.ms()).then(|| cluster.max_retention.to_string());
+    let limit = cluster.max_retention.map(|limit| limit.to_string());
     let mut commands = Vec::new();
     for (key, feature, value) in [
         (TLS_KEY, Feature::Tls, tls),
@@ -62,6 +64,16 @@ pub(crate) fn settings_for_level(config: &Config, rows: &dyn Rows, wall_ms: i64)
             };
             commands.push(command_for(update, note("OPERATOR_CHANGE", &text, wall_ms)));
         }
+    }
+    let is_open = keys::policy(rows)?.unwrap_or_default().default == DefaultAccess::Full;
+    if is_open && cluster.default_access == DefaultAccess::None && level >= Feature::Access.level() {
+        let (role, id) = (Role::Master, format!("m{}", config.id));
+        let text = "client keys without grants have no access (configured for the new cluster)";
+        commands.push(Command::ChangeKeys {
+            by: Identity { role, id },
+            change: KeyChange::Default(DefaultAccess::None),
+            event: note("KEYS_CHANGED", text, wall_ms),
+        });
     }
     Ok(commands)
 }

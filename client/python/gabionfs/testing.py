@@ -138,7 +138,7 @@ def cluster(
         parent: Where to create the cluster's directory. The default is the directory for temporary files.
     """
     options = ["--masters", str(masters), "--chunkservers", str(chunkservers)]
-    options += [flag for flag, wanted in [("--tls", tls), ("--s3", s3)] if wanted]
+    options += ["--tls" if tls else "--no-tls", *(["--s3"] if s3 else [])]
     return Cluster(options, settings or {}, parent)
 
 

@@ -151,7 +151,6 @@ fn new(arguments: &New) -> Result<String, WireError> {
          servers over ssh:\n    {}\n\
          then configure your own client, and check the cluster's health:\n    \
          mkdir -p ~/.config/gabion\n    cp -ip {}/* ~/.config/gabion\n    gabion admin health --wait 1m\n\
-         finally, refuse connections without TLS:\n    gabion admin tls require --apply\n\
          keep a copy of {} in a safe place: you cannot restore a backup without it",
         word(out, directory::DEPLOY),
         word(out, directory::OPERATOR),

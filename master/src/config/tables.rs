@@ -5,7 +5,7 @@ use gabion_plan::cluster_view::Budget;
 use gabion_protocol::config::{AutoSize, Size, Span};
 use gabion_protocol::health::Thresholds;
 use gabion_protocol::locks::LockScope;
-use gabion_protocol::messages::master::RETENTION_MAX;
+use gabion_protocol::messages::master::{DefaultAccess, RETENTION_MAX};
 use gabion_protocol::settings::Change::{Fixed, Online, RestartAll, Stored};
 use gabion_protocol::tls::TlsMode;
 use gabion_protocol::{limits, settings};
@@ -44,18 +44,24 @@ settings! {
              Entries that are already in the trash keep their expiry time"
         )),
         /// How far ahead a retention of Object Lock, or the lock of a snapshot, may end. It needs feature level 5.
-        max_retention: Span = ms(RETENTION_MAX.ms()) => within(SECOND, ms(RETENTION_MAX.ms())).change(Stored(
-            "Existing locks keep their dates. Longer default retentions and locked schedules stay in place, but the locks that \
-             they create from now on are cut to this limit"
-        )),
+        max_retention: Option<Span> = None => otherwise("366 days for client keys, and 100 years for operator keys")
+            .within(SECOND, ms(RETENTION_MAX.ms()))
+            .change(Stored(
+                "Existing locks keep their dates. Longer default retentions and locked schedules stay in place, but the locks \
+                 that they create from now on are cut to this limit"
+            )),
         /// The feature level for a new cluster. A cluster that has never stored anything switches to this level automatically, once
         /// all its masters and registered chunkservers support it. Set a lower level if some servers must run an older release.
         level: Option<u32> = None => otherwise("the highest supported").within(LEVEL_FIRST, LEVEL_KNOWN).change(Fixed(
             "The feature level cannot be lowered. To raise it, run `gabion admin upgrade finish`"
         )),
         /// The TLS mode of a new cluster: `"off"`, `"prefer"` or `"require"`. It needs feature level 3.
-        tls: TlsMode = TlsMode::Prefer => change(Fixed(
+        tls: TlsMode = TlsMode::Require => change(Fixed(
             "The TLS mode has commands of its own. To change it, see `gabion admin tls --help`"
+        )),
+        /// What a client key without a grant may do in a new cluster: `"none"` or `"full"`. It needs feature level 3.
+        default_access: DefaultAccess = DefaultAccess::None => change(Fixed(
+            "The default access has a command of its own. To change it, see `gabion admin key default --help`"
         )),
         /// Where the file locks of mounts apply: `"cluster"` or `"local"`. A cluster that began below feature level 3 uses
         /// `"local"` until you change it.
@@ -230,7 +236,8 @@ settings! {
         /// `scrub_period`.
         scrub_age: Span = Span(Thresholds::default().scrub_age) => at_least(SECOND).change(Online),
         // One nightly backup may fail without a warning.
-        /// `BACKUP_OLD` is raised when the last backup is older than this. `"0s"` turns the warning off.
+        /// `BACKUP_OLD` is raised when the last backup is older than this, or the cluster has run for this long without one. `"0s"`
+        /// turns the warning off.
         backup_age: Span = ms(50 * 60 * 60 * 1000) => change(Online),
         /// Whether the masters connect to the advertised addresses to check that they work.
         probe_addresses: bool = true => change(Online),

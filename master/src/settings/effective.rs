@@ -3,12 +3,13 @@
 use gabion_protocol::config::{Size, Span};
 use gabion_protocol::ids::Timeline;
 use gabion_protocol::locks::LockScope;
-use gabion_protocol::messages::master::RETENTION_MAX;
+use gabion_protocol::messages::master::DefaultAccess;
 use gabion_protocol::tls::{TlsMode, TlsSetting};
 
 use super::table::{LOCKS_KEY, TLS_KEY};
 use super::values::with_values;
 use crate::config::Config;
+use gabion_state::access::keys;
 use gabion_state::key::{self, FileDefaults, InitialLockScopeKey, OperatorSettings};
 use gabion_state::rows::{Rows, RowsError};
 use gabion_state::{Settings, read, settings};
@@ -25,6 +26,7 @@ pub(crate) struct ClusterState {
     /// What operators have set since.
     pub(crate) set: OperatorSettings,
     pub(super) level: u32,
+    pub(super) default_access: DefaultAccess,
     pub(super) timeline: Timeline,
     /// Whether anything was ever stored. Until then, `cluster.level` can still raise the level.
     pub(crate) is_used: bool,
@@ -44,6 +46,7 @@ impl ClusterState {
             set,
             timeline: cluster.timeline,
             level: read::level(rows)?,
+            default_access: keys::policy(rows)?.unwrap_or_default().default,
             is_used: !read::is_unused(rows)?,
         }))
     }
@@ -79,7 +82,8 @@ pub(crate) fn effective(file: &Config, cluster: &ClusterState) -> Config {
     config.cluster.replicas = cluster.created.replicas;
     config.cluster.chunk_size = Size(cluster.created.chunk_bytes);
     config.cluster.trash = Span::from_millis(cluster.created.trash_ms);
-    config.cluster.max_retention = Span::from_millis(RETENTION_MAX.ms());
+    config.cluster.max_retention = None;
+    config.cluster.default_access = cluster.default_access;
     config.cluster.level = Some(cluster.level);
     config.cluster.tls = cluster.tls().mode;
     config.cluster.locks = cluster.locks();

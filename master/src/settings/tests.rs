@@ -47,6 +47,7 @@ fn survey(m1: Pairs<'_>, m2: Pairs<'_>, set: Pairs<'_>) -> Survey {
             ..OperatorSettings::default()
         },
         level: 3,
+        default_access: gabion_protocol::messages::master::DefaultAccess::None,
         timeline: gabion_protocol::ids::Timeline::FIRST,
         is_used: true,
     };

@@ -273,7 +273,7 @@ async fn run(arguments: &Arguments) -> Result<ExitCode> {
             // With `all` and `fleet`, each measurement makes a cluster for itself.
             Some(shape) if !matches!(arguments.what, Benchmark::All(_) | Benchmark::Fleet(_)) => {
                 let cuts = matches!(&arguments.what, Benchmark::Failover(faults) if faults.fault == Fault::Cut);
-                let flags = [cuts.then_some("--hosts"), arguments.tls.then_some("--tls")];
+                let flags = [cuts.then_some("--hosts"), (!arguments.tls).then_some("--no-tls")];
                 local::run(shape, &Vec::from_iter(flags.into_iter().flatten()), &arguments.script).await
             }
             Some(_) if arguments.tls => anyhow::bail!("--tls does not work with `all` or `fleet`"),

@@ -95,9 +95,12 @@ pub(crate) struct Shape {
     /// Number of replicas for new files [default: 3, or the number of chunkservers if there are fewer]
     #[arg(long, global = true, value_name = "N", value_parser = value_parser!(u16).range(1..=10))]
     pub(crate) replicas: Option<u16>,
-    /// Encrypt connections with TLS (the mode prefer); by default, TLS is off because it is slower
+    /// Require TLS for all connections (the default)
     #[arg(long, global = true)]
-    pub(crate) tls: bool,
+    tls: bool,
+    /// Do not encrypt connections, which is faster
+    #[arg(long, global = true, conflicts_with = "tls")]
+    pub(crate) no_tls: bool,
     /// Start of the cluster's port range [default: the first free range, trying 7000, 8000, …]
     #[arg(long, global = true, value_name = "P", value_parser = value_parser!(u16).range(..=65_000))]
     pub(crate) base_port: Option<u16>,

@@ -21,6 +21,8 @@ use crate::cluster::{Cluster, GATEWAY, Node, cannot};
 pub(crate) const MASTER_HTTP_PORTS: u16 = CLIENT_PORTS + http_port::DISTANCE;
 const CHUNKSERVER_HTTP_PORTS: u16 = CHUNKSERVER_PORTS + http_port::DISTANCE;
 const GATEWAY_PORT: u16 = 500;
+/// The name of the client key that every cluster gets.
+pub(crate) const USER: &str = "user";
 
 /// Makes the cluster unless it exists, and adds a gateway if `shape` has one and the cluster has none.
 pub(crate) fn ensure(cluster: &Cluster, shape: &Shape) -> Result<(), Failure> {
@@ -44,7 +46,7 @@ fn create(cluster: &Cluster, layout: &Layout<'_>) -> Result<(), Failure> {
         RootKey::random().create(&cluster.key("root")).map_err(key_failure)?;
     }
     issue_key(cluster, "operator", Role::Operator, "admin")?;
-    issue_key(cluster, "client", Role::Client, "user")?;
+    issue_key(cluster, "client", Role::Client, USER)?;
     let mut nodes = Vec::new();
     for number in 1..=layout.masters {
         let node = Node::new(cluster, format!("m{number}"));
@@ -144,7 +146,7 @@ impl<'a> Layout<'a> {
             masters,
             chunkservers,
             replicas: shape.replicas.unwrap_or_else(|| chunkservers.min(3)),
-            tls: if shape.tls { TlsMode::Prefer } else { TlsMode::Off },
+            tls: if shape.no_tls { TlsMode::Off } else { TlsMode::Require },
             base_port,
             addresses: &shape.addresses,
         };

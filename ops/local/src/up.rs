@@ -6,6 +6,8 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use gabion_client::terminal::{Failure, text};
+use gabion_client::{FsPath, KeyChange, Right};
+use gabion_protocol::keys::Role;
 use gabion_protocol::output::note;
 use gabion_protocol::{ErrorCode, process, service};
 use rustix::process::{Pid, test_kill_process};
@@ -15,7 +17,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::args::Shape;
 use crate::cluster::{Cluster, GATEWAY, Kind, Node, cannot};
 use crate::control::{self, Stop};
-use crate::create::{self, MASTER_HTTP_PORTS};
+use crate::create::{self, MASTER_HTTP_PORTS, USER};
 use crate::show;
 
 /// How long a cluster may take until it serves.
@@ -100,14 +102,17 @@ async fn start_and_follow(cluster: &Cluster, restarts: bool) -> Result<(), Failu
 async fn start(cluster: &Cluster, restarts: bool) -> Result<Vec<Failure>, Failure> {
     let began = Instant::now();
     let mut running = Vec::new();
-    for node in cluster.nodes()? {
+    let mut servers = cluster.nodes()?;
+    // The gateway cannot start before its key has a grant.
+    let mut gateway = servers.extract_if(.., |node| node.kind() == Kind::Gateway).next();
+    for node in servers {
         running.push((control::start(&node, restarts).await?, node));
     }
     let count = |running: &[(Pid, Node<'_>)], kind| running.iter().filter(|(_, node)| node.kind() == kind).count();
     let masters = count(&running, Kind::Master);
     let mut failures = Vec::new();
     loop {
-        let awaited = awaited(cluster, &running).await;
+        let mut awaited = awaited(cluster, &running).await;
         let has_ended = |(server, _): &mut (Pid, Node<'_>)| test_kill_process(*server).is_err();
         for (_, node) in running.extract_if(.., has_ended) {
             // It is reported instead of being tried again and again.
@@ -122,7 +127,16 @@ async fn start(cluster: &Cluster, restarts: bool) -> Result<Vec<Failure>, Failur
                 "fix the errors shown above, and start the cluster again",
             ));
         }
-        let Some(awaited) = awaited else { break };
+        if awaited.is_none() {
+            // A new cluster takes grants only once all its masters have answered, which one that has failed never will.
+            let refusal = grant_own_keys(cluster).await.err().filter(|_| failures.is_empty());
+            awaited = refusal.map(|failure| failure.line());
+        }
+        let Some(awaited) = awaited else {
+            let Some(node) = gateway.take() else { break };
+            running.push((control::start(&node, restarts).await?, node));
+            continue;
+        };
         if began.elapsed() > START_TIMEOUT {
             failures.iter().for_each(show::failure);
             return Err(Failure::code(
@@ -145,6 +159,27 @@ async fn start(cluster: &Cluster, restarts: bool) -> Result<Vec<Failure>, Failur
         page.map(|url| format!("; status page: {url}")).unwrap_or_default(),
     ));
     Ok(failures)
+}
+
+/// Lets the client keys that gabion-local has issued manage everything, unless the user has already changed their access.
+async fn grant_own_keys(cluster: &Cluster) -> Result<(), Failure> {
+    let operator = cluster.connect(ANSWER_TIMEOUT).await?.operator();
+    let mut changed = match operator.keys().await {
+        // At this feature level, every key has full access.
+        Err(error) if error.code() == ErrorCode::WrongVersion => return Ok(()),
+        listed => listed?.keys,
+    };
+    changed.retain(|key| key.identity.role == Role::Client && (key.is_revoked || key.grants.is_some()));
+    let own = [USER].into_iter().chain(cluster.node(GATEWAY).ok().map(|_| GATEWAY));
+    let untouched = own.filter(|name| changed.iter().all(|key| key.identity.id != *name));
+    let names: Vec<_> = untouched.map(str::to_owned).collect();
+    if !names.is_empty() {
+        let (path, right) = (FsPath::root(), Right::Manage);
+        operator
+            .change_keys(KeyChange::Grant { names, path, right }, true)
+            .await?;
+    }
+    Ok(())
 }
 
 /// Returns what the `running` nodes still lack, or `None` if a master leads and each of them serves.

@@ -1,7 +1,8 @@
-//! The check that grants are effective. It needs facts that an overview does not contain.
+//! The check that a cluster is closed. It needs facts that an overview does not contain.
 
 use super::checks::GRANTS_UNPROTECTED;
 use super::rules::finding;
+use crate::Feature;
 use crate::messages::master::{DefaultAccess, Finding};
 use crate::tls::TlsMode;
 
@@ -14,21 +15,37 @@ pub struct AccessFacts {
     pub default: DefaultAccess,
     /// The TLS mode.
     pub tls: TlsMode,
+    /// The default access in the master's configuration.
+    pub configured_default: DefaultAccess,
+    /// The TLS mode in the master's configuration.
+    pub configured_tls: TlsMode,
+    /// The cluster's feature level.
+    pub level: u32,
 }
 
 impl AccessFacts {
-    /// Returns the finding that follows from the facts, if there is one.
+    /// Returns the finding that follows from the facts, if there is one. A gap that the configuration asks for is not reported.
     #[must_use]
     pub fn finding(&self) -> Option<Finding> {
+        // A rolling upgrade waits for good health before each step, so a cluster without grants is told only once it has finished.
+        if self.confined_keys == 0 && self.level < Feature::SafeDefaults.level() {
+            return None;
+        }
         let gaps = [
-            (self.default != DefaultAccess::None)
-                .then_some(("keys without a grant can access everything", "admin key list")),
-            (self.tls != TlsMode::Require).then_some(("TLS is not required", "admin tls status")),
+            (self.default != DefaultAccess::None && self.configured_default == DefaultAccess::None)
+                .then_some(("keys without a grant can access everything", "admin key default none")),
+            (self.tls != TlsMode::Require && self.configured_tls == TlsMode::Require)
+                .then_some(("TLS is not required", "admin tls require")),
         ];
         let (gaps, commands): (Vec<_>, Vec<_>) = gaps.into_iter().flatten().unzip();
-        let command = commands.first().filter(|_| self.confined_keys > 0)?;
-        let summary = format!("some keys are confined to directories, but {}", gaps.join(", and "));
-        finding(&GRANTS_UNPROTECTED, gaps.len() as u64, summary, Vec::new(), command)
+        let summary = format!("the cluster is open: {}", gaps.join(", and "));
+        finding(
+            &GRANTS_UNPROTECTED,
+            gaps.len() as u64,
+            summary,
+            Vec::new(),
+            commands.first()?,
+        )
     }
 }
 
@@ -36,21 +53,48 @@ impl AccessFacts {
 mod tests {
     use super::*;
 
+    /// An upgraded cluster with the default configuration.
+    const OPEN: AccessFacts = AccessFacts {
+        confined_keys: 0,
+        default: DefaultAccess::Full,
+        tls: TlsMode::Prefer,
+        configured_default: DefaultAccess::None,
+        configured_tls: TlsMode::Require,
+        level: Feature::SafeDefaults.level(),
+    };
+
+    fn gaps(change: impl FnOnce(&mut AccessFacts)) -> Option<[bool; 2]> {
+        let mut facts = OPEN;
+        change(&mut facts);
+        let summary = facts.finding()?.summary;
+        Some(["without a grant", "TLS"].map(|gap| summary.contains(gap)))
+    }
+
     #[test]
-    fn grants_need_both_the_default_none_and_required_tls() {
-        let gaps = |confined_keys, default, tls| {
-            let finding = AccessFacts {
-                confined_keys,
-                default,
-                tls,
-            }
-            .finding();
-            finding.map(|finding| ["without a grant", "TLS"].map(|gap| finding.summary.contains(gap)))
-        };
-        assert_eq!(gaps(0, DefaultAccess::Full, TlsMode::Off), None);
-        assert_eq!(gaps(1, DefaultAccess::None, TlsMode::Require), None);
-        assert_eq!(gaps(1, DefaultAccess::Full, TlsMode::Require), Some([true, false]));
-        assert_eq!(gaps(1, DefaultAccess::None, TlsMode::Prefer), Some([false, true]));
-        assert_eq!(gaps(1, DefaultAccess::Full, TlsMode::Off), Some([true, true]));
+    fn each_gap_is_reported_until_it_is_closed_or_configured() {
+        assert_eq!(gaps(|_| ()), Some([true, true]));
+        assert_eq!(gaps(|facts| facts.tls = TlsMode::Require), Some([true, false]));
+        assert_eq!(
+            gaps(|facts| facts.configured_tls = TlsMode::Prefer),
+            Some([true, false])
+        );
+        assert_eq!(gaps(|facts| facts.default = DefaultAccess::None), Some([false, true]));
+        assert_eq!(
+            gaps(|facts| facts.configured_default = DefaultAccess::Full),
+            Some([false, true])
+        );
+        assert_eq!(
+            gaps(|facts| (facts.default, facts.tls) = (DefaultAccess::None, TlsMode::Require)),
+            None
+        );
+    }
+
+    #[test]
+    fn an_unfinished_upgrade_is_told_only_if_it_has_grants() {
+        assert_eq!(gaps(|facts| facts.level = 5), None);
+        assert_eq!(
+            gaps(|facts| (facts.level, facts.confined_keys) = (5, 1)),
+            Some([true, true])
+        );
     }
 }

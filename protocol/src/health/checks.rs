@@ -245,9 +245,9 @@ checks! {
         "Check for missing files, salvage the files that were written after the backup, and then run `gabion admin \
          restore finish`.";
     BACKUP_OLD: Warning, exit EXIT_WARNING, grace 0,
-        "The last backup is older than `health.backup_age`. This check applies only after the cluster's first backup.",
-        "If you lose the masters, all changes since that backup will be lost or will have to be salvaged.",
-        "Run `gabion admin backup create`, and find out why your scheduled backup did not succeed.";
+        "The last backup is older than `health.backup_age`, or the cluster has run for that long and was never backed up.",
+        "If you lose the masters, all changes that are in no backup will be lost or will have to be salvaged.",
+        "Run `gabion admin backup create`. Then schedule it, or find out why your scheduled backup did not succeed.";
     LIMIT_NEAR: Warning, exit EXIT_WARNING, grace 0,
         "The cluster has nine tenths of the manual snapshots or mirrors that it can have.",
         "At the limit, no key can add another one. Scheduled snapshots are not affected.",
@@ -288,11 +288,12 @@ checks! {
         "Find the paths with `gabion mirror status`. To mirror the new directory, remove the mirror and create it again \
          with `--adopt`. To keep the old one, run `gabion mirror set NAME --accept-move` where it has moved.";
     GRANTS_UNPROTECTED: Warning, exit EXIT_WARNING, grace 0,
-        "Some keys are confined to directories, but keys without a grant can still access everything, or TLS is \
-         not required.",
-        "Anyone who has such a key, or who can intercept a connection without TLS, can bypass the grants.",
-        "Grant every key its directories. Then run `gabion admin key default none` or `gabion admin tls require`, \
-         whichever is still missing.";
+        "Client keys without a grant can access everything, or TLS is not required. Clusters from before release 0.5.0 begin \
+         like this.",
+        "Anyone who has a client key, or who can intercept a connection without TLS, can read and change every file.",
+        "Grant every client key its directories. Then run `gabion admin key default none --apply` and `gabion admin tls \
+         require --apply`. To keep the cluster open, set `cluster.default_access` or `cluster.tls` in the masters' \
+         configuration.";
     DISK_NOT_ENCRYPTED: Warning, exit EXIT_WARNING, grace 0,
         "`cluster.encrypted_disks` is `expected`, but a master or chunkserver has a disk that is not known to be \
          encrypted.",

@@ -15,6 +15,8 @@ const TOLERANT: usize = 3;
 pub struct MasterFacts {
     /// Whether a restore has suspended all client keys.
     pub are_clients_suspended: bool,
+    /// Whether the cluster should have had its first backup by now.
+    pub lacks_first_backup: bool,
     /// The names of the keys that have a grant on a path at which there is no directory. Findings must not contain the paths.
     pub orphaned_keys: Vec<String>,
     /// The number of directories whose scheduled snapshot is overdue.
@@ -59,6 +61,10 @@ impl MasterFacts {
             let summary = "the masters were restored; client keys are suspended until you have reviewed their grants \
                            and revocations";
             add(&CLIENTS_SUSPENDED, 1, summary, Vec::new(), "admin key resume");
+        }
+        if self.lacks_first_backup {
+            let summary = "the cluster has never been backed up";
+            add(&BACKUP_OLD, 1, summary, Vec::new(), "admin backup create --help");
         }
         let keys = self.orphaned_keys.len() as u64;
         let summary = count(keys, "key") + " with a grant on a directory that no longer exists";

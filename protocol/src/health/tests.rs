@@ -193,6 +193,7 @@ fn each_fault_has_its_finding_and_no_other() {
     );
     let confined = AccessFacts {
         confined_keys: 1,
+        configured_default: crate::messages::master::DefaultAccess::None,
         ..AccessFacts::default()
     };
     covered.insert(&confined.finding().unwrap().check().unwrap().code);
@@ -207,6 +208,7 @@ fn each_fault_has_its_finding_and_no_other() {
     assert_eq!(ErasureFacts::default().findings(), []);
     let facts = MasterFacts {
         are_clients_suspended: true,
+        lacks_first_backup: true,
         orphaned_keys: vec!["a".to_owned()],
         overdue_schedules: 1,
         misplaced_bytes: 1,

@@ -50,6 +50,7 @@ pub struct Plan {
     chunkservers: u64,
     ipv6: bool,
     namespaces: bool,
+    is_closed: bool,
     master_tables: toml::Table,
     detects: Vec<Detect>,
     chunkserver_lines: String,

@@ -55,9 +55,16 @@ impl Cluster {
     #[must_use]
     pub fn server_tool(&self, name: &str) -> Tool {
         let node = self.node(name);
-        Tool::new(&self.plan.program(node.program()))
-            .arg("--config")
-            .arg(&node.config)
+        self.server_program(node.program()).arg("--config").arg(&node.config)
+    }
+
+    /// Returns the program of a server with the variables that the cluster's servers get, for example to restore a master.
+    #[must_use]
+    pub fn server_program(&self, name: &str) -> Tool {
+        let variables = self.plan.open_access().into_iter();
+        variables.fold(Tool::new(&self.plan.program(name)), |tool, (name, value)| {
+            tool.env(name, value)
+        })
     }
 
     /// Starts a server that does not run.
@@ -67,10 +74,11 @@ impl Cluster {
     pub fn start(&mut self, name: &str) {
         let environment = self.plan.environments.get(name).cloned().unwrap_or_default();
         let program = self.plan.program(self.node(name).program());
+        let open_access = self.plan.open_access();
         let node = self.node_mut(name);
         assert!(node.process.is_none(), "{name} runs already");
         let mut command = command(&program, node.namespace.as_deref());
-        command.env(SEED_VARIABLE, seed().to_string());
+        command.env(SEED_VARIABLE, seed().to_string()).envs(open_access);
         command.arg("--config").arg(&node.config).envs(environment);
         node.process = Some(Process::start(name, command, &node.log));
     }

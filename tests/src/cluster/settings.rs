@@ -75,6 +75,19 @@ impl Plan {
         self.tls(TlsMode::Off)
     }
 
+    /// Gives client keys no access until they get a grant, as the product does. Other test clusters let every key do everything.
+    #[must_use]
+    pub fn closed(mut self) -> Self {
+        self.is_closed = true;
+        self
+    }
+
+    /// Returns the variable that opens a new cluster to all client keys. It is not in the configuration file, which the programs of
+    /// older releases must be able to read too.
+    pub(super) fn open_access(&self) -> Option<(&'static str, &'static str)> {
+        (!self.is_closed && self.programs.is_none()).then_some(("GABION_MASTER_CLUSTER__DEFAULT_ACCESS", "full"))
+    }
+
     /// Makes tokens expire after two seconds, so that garbage leaves the disks while the test waits.
     #[must_use]
     pub fn short_tokens(self) -> Self {

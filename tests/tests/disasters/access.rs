@@ -12,7 +12,7 @@ use gabion_protocol::net::Connection;
 use gabion_protocol::tls::TlsMode;
 use gabion_protocol::{ErrorCode, WireError};
 use gabion_tests::cluster::Access;
-use gabion_tests::command::{Outcome, Running, Tool};
+use gabion_tests::command::{Outcome, Running};
 use gabion_tests::s3::Gateway;
 use gabion_tests::{Cluster, DEADLINE, until};
 use serde_json::Value;
@@ -43,7 +43,9 @@ fn issue(cluster: &Cluster, role: &str, name: &str) {
 /// Loses m1 and its directory, restores it from `source` or from nothing, and returns what the restore has printed.
 fn restore(cluster: &mut Cluster, source: Option<PathBuf>, options: &[&str]) -> String {
     lose(cluster, &["m1"]);
-    let tool = Tool::new(&cluster.program("gabion-master")).args(["restore", "--apply", "--config"]);
+    let tool = cluster
+        .server_program("gabion-master")
+        .args(["restore", "--apply", "--config"]);
     let tool = tool.arg(&cluster.node("m1").config).args(options);
     let restored = match source {
         Some(source) => tool.arg("--from").arg(source).run().ok(),

@@ -174,11 +174,17 @@ fn a_backup_that_is_killed_at_any_step_leaves_the_others_intact() {
 }
 
 #[test]
-fn health_warns_when_the_last_backup_is_old() {
+fn health_warns_when_there_is_no_backup_or_the_last_one_is_old() {
     let mut cluster = plan().masters(1).master_tables("[health]\nbackup_age = \"1s\"").start();
     cluster.operator().args(["admin", "health", "--wait", "1m"]).run().ok();
+    cluster.gabion().args(["mkdir", "/d"]).run().ok();
+    let says = |words| {
+        let finding = cluster.await_finding("BACKUP_OLD", 8);
+        finding["summary"].as_str().unwrap().contains(words)
+    };
+    assert!(says("never been backed up"));
     back_up(&cluster).run().ok();
-    cluster.await_finding("BACKUP_OLD", 8);
+    gabion_tests::until("the backup is old", DEADLINE, || says("the last backup").then_some(()));
     cluster.stop("m1");
     let config = &cluster.node("m1").config;
     let patient = std::fs::read_to_string(config)

@@ -46,8 +46,9 @@ fn listed(salvage: Tool) -> Listed {
 /// Loses the masters, and restores m1 from the backup, or without one.
 fn restore(cluster: &mut Cluster, has_backup: bool) {
     kill_masters(cluster);
-    let restore =
-        Tool::new(&cluster.program("gabion-master")).args(["restore", "--keep-access", "--apply", "--config"]);
+    let restore = cluster
+        .server_program("gabion-master")
+        .args(["restore", "--keep-access", "--apply", "--config"]);
     let restore = restore.arg(&cluster.node("m1").config);
     match has_backup {
         true => restore.arg("--from").arg(backups(cluster)).run().ok(),

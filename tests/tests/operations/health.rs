@@ -182,10 +182,8 @@ fn health_and_events_work_without_a_leader() {
 
 #[test]
 fn a_muted_finding_does_not_count_for_the_exit_code() {
-    let cluster = Cluster::plan().start();
-    for line in ["mkdir /d", "admin key grant ann /d --read --apply"] {
-        cluster.operator().args(line.split(' ')).run().ok();
-    }
+    let cluster = Cluster::plan().tls(gabion_client::TlsMode::Require).start();
+    admin(&cluster, "tls prefer --apply").ok();
     await_event(&cluster, "GRANTS_UNPROTECTED", "");
     cluster.await_finding("GRANTS_UNPROTECTED", 8);
     admin(&cluster, "health mute DISK_FAILED --for 1h").fails(3, &["no such finding"]);

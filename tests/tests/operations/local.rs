@@ -143,6 +143,21 @@ fn what_dies_is_started_again_and_what_was_stopped_is_not() {
 }
 
 #[test]
+fn a_local_cluster_is_closed_to_all_keys_but_its_own() {
+    let local = Local::new();
+    let _ = local.run("up").ok();
+    let json = |line: &str| serde_json::from_str::<serde_json::Value>(&local.shell(line)).unwrap();
+    assert_eq!(json("gabion admin tls status -o json")["mode"], "require");
+    assert_eq!(json("gabion admin key list -o json")["default"], "none");
+    let write = r#"echo text | gabion --key-file "$GABION_DIR/keys/client.key" upload --force - /f"#;
+    local.shell(write);
+
+    local.shell("gabion admin key withdraw user / --apply");
+    let _ = local.run("up").ok();
+    assert_eq!(local.shell(&format!("{{ {write}; echo $?; }}")), "6\n");
+}
+
+#[test]
 fn a_server_that_a_restart_cannot_fix_stays_down_and_says_why() {
     let local = Local::new();
     let _ = local.run("up").ok();

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
 mod audit;
+mod defaults;
 mod gateway;
 mod grants;
 mod keys;

@@ -48,12 +48,26 @@ impl Master {
     /// [`ErrorCode::WrongVersion`] if the level is too low; [`ErrorCode::Busy`] if it is about to rise; or a redirect to the
     /// leader.
     pub(in crate::server) async fn check_level(&self, command: &Command) -> Result<(), WireError> {
-        let needs = self.memory.levels.needed(command);
-        if needs <= self.memory.levels.seen.load(Ordering::Relaxed).max(LEVEL_FIRST) {
+        let mut needs = self.memory.levels.needed(command);
+        let seen = self.memory.levels.seen.load(Ordering::Relaxed).max(LEVEL_FIRST);
+        if seen < Feature::Access.level() && command.client_request().is_some() && Box::pin(self.will_close()).await? {
+            needs = needs.max(Feature::Access.level());
+        }
+        if needs <= seen {
             return Ok(());
         }
         // In a box, because this is rare, and every future that logs a command contains it.
         Box::pin(self.require_level(needs, &command.cannot())).await
+    }
+
+    /// Returns whether this is a new cluster that will be closed once all its masters have answered. Its first file must wait for
+    /// that, because the file would keep the cluster at a level without grants and TLS.
+    async fn will_close(&self) -> Result<bool, WireError> {
+        Ok(
+            self.config.cluster.default_access == gabion_protocol::messages::master::DefaultAccess::None
+                && self.is_new_and_low().await?
+                && self.reachable_level().await? >= Feature::Access.level(),
+        )
     }
 
     /// As [`Self::check_level`], for anything that `needs` a level. The message of an error begins with `cannot`.

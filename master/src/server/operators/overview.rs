@@ -279,6 +279,7 @@ impl Master {
         facts.configured_masters = self.configured_masters(overview);
         if overview.is_from_leader() {
             facts.unencrypted = self.unencrypted_servers(log).await?;
+            facts.lacks_first_backup = self.lacks_first_backup().await?;
             facts.slow_disks = self.slow_disks().await?;
             self.add_mirror_facts(&mut facts).await?;
             facts.full_tables = self.read_stale(|view| room::nearly_full(view)).await?;

@@ -107,6 +107,9 @@ impl Master {
             confined_keys: policy.confined_keys,
             default: policy.default,
             tls: self.tls.setting().mode,
+            configured_default: self.config.cluster.default_access,
+            configured_tls: self.config.cluster.tls,
+            level: self.read_stale(|view| gabion_state::read::level(view)).await?,
         })
     }
 

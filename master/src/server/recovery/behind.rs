@@ -63,6 +63,19 @@ impl Master {
         .await
     }
 
+    /// Returns whether the cluster has stored files, and has run for longer than `health.backup_age` without any backup.
+    pub(in crate::server) async fn lacks_first_backup(&self) -> Result<bool, WireError> {
+        let limit_ms = self.settings().health.backup_age.millis();
+        self.read_stale(move |view| {
+            // A rolling upgrade waits for good health before each step, so it must not meet a new warning.
+            Ok(read::level(view)? >= gabion_protocol::Feature::SafeDefaults.level()
+                && (1..read::now(view)?.0).contains(&limit_ms)
+                && !read::is_unused(view)?
+                && key::get(view, &LastBackupKey)?.is_none())
+        })
+        .await
+    }
+
     /// Returns what the health checks need to know about backups and restores.
     pub(in crate::server) async fn recovery_facts(&self) -> Result<RecoveryFacts, WireError> {
         let is_restore_open = self.read_stale(|view| restored::is_open(view)).await?;

@@ -112,6 +112,9 @@ impl Cluster {
             config.timing.suspect = Span(SECOND * 3600);
             config.timing.lost = Span(SECOND * 3600);
             config.timing.tick = Span::from_millis(100);
+            // The tests use keys without grants, and pose as programs that are too old for TLS.
+            config.cluster.default_access = gabion_protocol::messages::master::DefaultAccess::Full;
+            config.cluster.tls = gabion_protocol::tls::TlsMode::Prefer;
             config
         };
         Self {

@@ -433,3 +433,30 @@ async fn a_new_cluster_does_not_rise_past_a_chunkserver_that_it_has_not_heard_fr
     wait_level(&mut operator, LEVEL_KNOWN).await;
     stop(masters).await;
 }
+
+#[gabion_simulated_kernel::test]
+async fn a_new_cluster_whose_master_starts_late_does_not_stay_open() {
+    let mut cluster = Cluster::of(3);
+    for config in &mut cluster.configs {
+        config.cluster.default_access = DefaultAccess::None;
+    }
+    let mut masters = Vec::new();
+    for config in &cluster.configs[..2] {
+        masters.push(start(config).await.unwrap());
+    }
+    let mut client = cluster.client().await;
+    let early = tokio::time::timeout(Duration::from_secs(3), client.run(mkdir("/a"))).await;
+    assert!(!matches!(early, Ok(Ok(_))), "{early:?}");
+
+    masters.push(start(&cluster.configs[2]).await.unwrap());
+    let mut operator = cluster.peer(Role::Operator, "root");
+    wait_level(&mut operator, LEVEL_KNOWN).await;
+    let list = Request::Admin(Admin::Keys(KeyRequest::List { after: None }));
+    let polling = Polling::until("the cluster is closed");
+    while !matches!(operator.ask(&list).await, Ok(Response::KeyList(keys)) if keys.default == DefaultAccess::None) {
+        polling.pause().await;
+    }
+    let refused = cluster.client().await.run(mkdir("/a")).await.unwrap_err();
+    assert_eq!(refused.code, ErrorCode::WrongRole);
+    stop(masters).await;
+}

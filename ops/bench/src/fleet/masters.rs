@@ -176,6 +176,8 @@ impl Masters {
         };
         let (http, joins) = (self.host.address(50, master), master >= self.founders());
         let mut config = format!("http = \"{http}\"\njoin = {joins}\n{file}");
+        // The file ends with the table `cluster`. The simulated clients have no grants.
+        config += "default_access = \"full\"\n";
         if self.purpose == Purpose::Loading {
             config += LOADING_SETTINGS;
         }

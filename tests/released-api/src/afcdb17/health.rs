@@ -8,7 +8,7 @@ use gabion_client::health::{
 };
 use gabion_client::{DefaultAccess, ServerId, TlsMode};
 
-whole!(AccessFacts {
+fields!(AccessFacts {
     confined_keys: u64,
     default: DefaultAccess,
     tls: TlsMode

@@ -51,6 +51,7 @@ pub(super) fn master_config(master: Host) -> gabion_master::config::Config {
         format!("key_file={:?}", Path::new(ROOT).join("root.key")),
         // Otherwise a run would depend on the disks of the real machine.
         "assume_encrypted=true".to_owned(),
+        "cluster.default_access=full".to_owned(),
         format!("raft_listen={:?}", raft_address(master)),
         format!("client_listen={:?}", address(master)),
         if number(master) > shape().masters {

@@ -62,6 +62,8 @@ pub(super) fn master_config(master: Host) -> gabion_master::config::Config {
     let overrides = overrides(&[
         "id=1".to_owned(),
         "cluster.replicas=1".to_owned(),
+        "cluster.default_access=full".to_owned(),
+        "cluster.tls=prefer".to_owned(),
         format!("dir={:?}", dir(master)),
         format!("raft_listen={raft:?}"),
         format!("client_listen={client:?}"),

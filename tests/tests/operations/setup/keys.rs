@@ -44,6 +44,7 @@ fn a_rotation_of_the_root_key_can_be_interrupted_and_repeated() {
         "--masters node1.example.net,node2.example.net,node3.example.net --chunkservers node1.example.net,node4.example.net",
     );
     site.run("gabion-master keys issue --root cluster/root.key --role client --id ann --out ann.key");
+    site.run("gabion admin key grant ann / --write --apply");
     site.run("echo kept | gabion --key-file ann.key upload - /file; cp -p cluster/root.key old.key");
     let places = site.copies_of("old.key");
     assert_eq!(places.lines().count(), 7, "{places}");

@@ -255,6 +255,8 @@ impl Checkout {
             .env("GABION_MASTER_TIMING__SUSPECT", suspect)
             .env("GABION_MASTER_TIMING__LOST", lost)
             .env("GABION_MASTER_RAFT__HEARTBEAT", "500ms")
+            // The sessions were recorded in clusters that began open.
+            .env("GABION_MASTER_CLUSTER__DEFAULT_ACCESS", "full")
             .env("GABION_STALL_TIMEOUT", stall_timeout)
             .env("HOME", self.directory.path())
             .without("XDG_CONFIG_HOME")
