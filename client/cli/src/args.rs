@@ -322,9 +322,9 @@ pub(crate) struct Mkdir {
     /// Create missing parent directories, and do not fail if a directory already exists
     #[arg(short, long)]
     pub(crate) parents: bool,
-    /// Permission bits, in octal
-    #[arg(short, long, value_name = "OCTAL", default_value = "755", value_parser = octal)]
-    pub(crate) mode: u32,
+    /// Permission bits, in octal [default: what your umask or a default ACL allows]
+    #[arg(short, long, value_name = "OCTAL", value_parser = octal)]
+    pub(crate) mode: Option<u32>,
 }
 
 #[derive(Debug, Args)]

@@ -37,6 +37,7 @@ impl Context {
             wait: connection.wait.map(|wait| wait.0),
         })?
         .for_recovery_tool()
+        .with_process_umask()
         .with_tls(connection.tls)
         .with_bandwidth(verb.bandwidth());
         let (timeout, own_config) = (config.wait, config.clone());

@@ -177,7 +177,8 @@ impl GabionStore {
         commit: ChangeOptions,
     ) -> Result<Metadata, gabion_client::Error> {
         let options = CreateOptions::default().replace(true).parents(true);
-        let options = options.mode(file.entry.mode).length_hint(file.entry.length);
+        let mode = self.client.mode_for_copy(file.entry.mode).await?;
+        let options = options.mode(mode).length_hint(file.entry.length);
         let mut writer = self.client.create(target, options).await?;
         let mut all = pin!(reader.stream_range(0, file.entry.length).into_bytes_stream());
         while let Some(bytes) = all.try_next().await? {

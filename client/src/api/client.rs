@@ -15,7 +15,7 @@ use gabion_protocol::{FsPath, Ino, WireError};
 use crate::base::error::{Context as _, unpack};
 use crate::data::read::{FileReader, keep_readable};
 use crate::data::state::ClientState;
-use crate::data::write::{CreateOptions, FileWriter, ResumedUpload};
+use crate::data::write::{CreateOptions, FileWriter, LocalSource, ResumedUpload};
 use crate::{ClientBuilder, Config, DirOptions, Error};
 
 /// A handle to a cluster. It is cheap to clone, and clones share connections, session and memory limit.
@@ -392,7 +392,12 @@ impl Client {
         length: u64,
         progress: impl Fn(u64) + Send + Sync + 'static,
     ) -> Result<Entry, Error> {
-        crate::data::write::upload_file(&self.state, path, options, file, length, Box::new(progress)).await
+        let source = LocalSource {
+            file,
+            length,
+            records_hash: false,
+        };
+        crate::data::write::upload_file(&self.state, path, options, source, Box::new(progress)).await
     }
 
     /// Uploads a local file as [`Client::upload_file`] does, and continues an earlier call for the same `path` with the
@@ -412,7 +417,12 @@ impl Client {
         length: u64,
         progress: impl Fn(u64) + Send + Sync + 'static,
     ) -> Result<(Entry, ResumedUpload), Error> {
-        crate::data::write::resume_file(&self.state, path, options, file, length, Box::new(progress)).await
+        let source = LocalSource {
+            file,
+            length,
+            records_hash: false,
+        };
+        crate::data::write::resume_file(&self.state, path, options, source, Box::new(progress)).await
     }
 
     /// Does what [`Self::resume_upload`] does for `length` bytes that do not come from a local file. Returns a writer that continues

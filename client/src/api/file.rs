@@ -10,6 +10,7 @@ use gabion_protocol::limits::{FILE_BYTES_MAX, NAME_BYTES_MAX, SMALL_CHUNK_BYTES,
 use gabion_protocol::messages::master::{
     Change, ChangeOptions, Entry, Metadata, MutationTimes, Op, Response, SpliceAt,
 };
+use gabion_protocol::permissions::{SETGID, SETUID};
 use gabion_protocol::{ErrorCode, FsPath, Ino, WireError};
 
 use crate::base::error::{retold, unexpected_from_master, unpack};
@@ -39,13 +40,22 @@ struct Shared {
 }
 
 impl Client {
-    /// Opens the file that `path` leads to for changes. Other clients may change it at the same time.
+    /// Opens the file that `path` leads to for changes. Other clients may change it at the same time. The file loses its
+    /// setuid and setgid bits, so that other content never runs with its owner's rights.
     ///
     /// # Errors
     /// [`ErrorCode::NotFound`] if there is nothing at `path`, [`ErrorCode::IsDirectory`] if it is a directory,
     /// [`ErrorCode::ReadOnly`] if it is in a snapshot, and any error of reaching the masters ([`Error`]).
     pub async fn open_file(&self, path: &FsPath) -> Result<File, Error> {
-        Ok(File::new(self.target(path).await?))
+        Ok(File::new(self.unprivileged_target(path).await?))
+    }
+
+    /// Does what [`File::set_replicas`] does for the file that `path` leads to, and leaves its mode as it is.
+    ///
+    /// # Errors
+    /// As [`Self::open_file`] and [`File::set_replicas`].
+    pub async fn set_replicas(&self, path: &FsPath, replicas: u8) -> Result<(), Error> {
+        File::new(self.target(path).await?.0).set_replicas(replicas).await
     }
 
     /// Opens a file that was looked up already, without a request. What was found in a snapshot has the inode of the
@@ -79,7 +89,7 @@ impl Client {
     /// # Errors
     /// As [`Client::open_file`], and [`ErrorCode::Conflict`] if another client is the only writer; the error names it.
     pub async fn open_exclusive(&self, path: &FsPath) -> Result<File, Error> {
-        let mut target = self.target(path).await?;
+        let mut target = self.unprivileged_target(path).await?;
         let lease = take_lease(&target).await;
         let lease = lease.map_err(|error| retold(format!("cannot open {path} for exclusive writing"), path, error))?;
         target.lease = Some(lease);
@@ -88,7 +98,18 @@ impl Client {
         Ok(file)
     }
 
-    async fn target(&self, path: &FsPath) -> Result<Target, Error> {
+    async fn unprivileged_target(&self, path: &FsPath) -> Result<Target, Error> {
+        let (target, mode) = self.target(path).await?;
+        if mode & (SETUID | SETGID) != 0 && self.is_known_at_level(gabion_protocol::Feature::AtomicCalls.level()) {
+            let mut options = ChangeOptions::default();
+            options.attributes.changes.push(crate::AttributeChange::DropPrivileges);
+            self.at(target.file).update(&FsPath::root(), options).await?;
+        }
+        Ok(target)
+    }
+
+    /// Returns the file that `path` leads to, and its mode.
+    async fn target(&self, path: &FsPath) -> Result<(Target, u32), Error> {
         let (found, entry) = self.resolve(path).await?;
         if self.state.masters.refuses_symlinks && found != *path {
             let message = format!("cannot write to {path}: it passes through a symlink");
@@ -103,7 +124,10 @@ impl Client {
                 .help("copy the file out of the snapshot with `gabion cp`, then change the copy")
                 .into());
         }
-        self.target_of(path, Some(FileName::absolute(found)), &entry)
+        Ok((
+            self.target_of(path, Some(FileName::absolute(found)), &entry)?,
+            entry.mode,
+        ))
     }
 
     fn target_of(&self, path: &FsPath, name: Option<FileName>, entry: &Entry) -> Result<Target, Error> {

@@ -68,6 +68,9 @@ pub struct Config {
     /// Whether an operator key can access files while a restore of the masters has suspended all other access. Never set this
     /// in a program that serves files to others, because the restore may have undone changes that closed access.
     pub is_recovery_tool: bool,
+    /// The permission bits that new files, directories and copies do not get, unless you choose their mode or a default ACL applies.
+    /// The default is `0o022`.
+    pub umask: u32,
     /// Where to keep the data that is read, so that it crosses the network only once.
     pub disk_cache: Option<DiskCacheConfig>,
     /// The file that [`Self::key`] was read from, if that is known.
@@ -220,9 +223,17 @@ impl Config {
             bandwidth: 0,
             tls: ClientTls::Auto,
             is_recovery_tool: false,
+            umask: gabion_protocol::permissions::USUAL_UMASK,
             disk_cache: None,
             key_file: None,
         }
+    }
+
+    /// Sets [`Self::umask`] to the one that this process has now. Use it in programs that store files for the user who runs them.
+    #[must_use]
+    pub fn with_process_umask(mut self) -> Self {
+        self.umask = super::umask::of_process();
+        self
     }
 
     /// Sets [`Self::is_recovery_tool`].

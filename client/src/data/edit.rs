@@ -29,9 +29,14 @@ pub(crate) fn command(edit: Edit, times: Option<MutationTimes>) -> Op {
 
 /// Returns the query for the metadata of an inode, whether it has a name or not.
 pub(crate) fn stat_inode(base: Ino) -> Query {
+    stat_path(base, FsPath::root())
+}
+
+/// Returns the query for the metadata of what is at `path` below the inode `base`.
+pub(crate) fn stat_path(base: Ino, path: FsPath) -> Query {
     Query::Metadata(MetadataQuery {
         base,
-        path: FsPath::root(),
+        path,
         filter: AttributeFilter::None,
         no_symlinks: false,
         read: MetadataRead::Stat,

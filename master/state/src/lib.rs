@@ -265,6 +265,7 @@ fn once(
     let is_copy = matches!(request.op, ClientCommand::Mirror(_) | ClientCommand::Salvage(_));
     tx.applies_permissions =
         world.level >= gabion_protocol::Feature::Permissions.level() && !fields.verbatim && !is_copy;
+    tx.umask = fields.umask.unwrap_or(tx.umask);
     tx.claimant = fields.claims.then(|| request.request.session.client());
     let mut result = client(&mut tx, request);
     if let Some(observed) = &observed {

@@ -107,6 +107,8 @@ pub struct Tx<'b> {
     pub(super) is_verbatim: bool,
     /// Whether new entries inherit permissions, and modes and ACLs are kept in step.
     pub(super) applies_permissions: bool,
+    /// The umask of the client that has sent the command.
+    pub(super) umask: u32,
     /// Whether the command only removes entries. Its delete markers may then exceed a quota.
     pub(super) is_removal: bool,
     /// The original of the version that the current edit creates, if that is imported.
@@ -131,6 +133,7 @@ impl<'b> Tx<'b> {
             claimant: None,
             is_verbatim: false,
             applies_permissions: false,
+            umask: gabion_protocol::permissions::USUAL_UMASK,
             is_removal: false,
             original: None,
             is_trial: false,

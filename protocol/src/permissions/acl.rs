@@ -67,6 +67,15 @@ impl Acl {
         self.owner << 6 | group << 3 | other
     }
 
+    /// Returns the ACL that allows nobody more than this one if the entry gets another owning group.
+    pub(super) fn for_other_group(mut self) -> Self {
+        let of_groups = self.named.iter().filter(|((class, _), _)| *class == Class::Group);
+        let group = of_groups.fold(self.group & self.other, |all, (_, bits)| all & bits);
+        self.other &= self.group & self.mask.unwrap_or(0o7);
+        self.group = group;
+        self
+    }
+
     /// Changes the entries that [`Self::mode`] shows.
     pub(super) fn set_mode(&mut self, mode: u32) {
         (self.owner, self.other) = (mode >> 6 & 0o7, mode & 0o7);

@@ -5,6 +5,7 @@
 
 mod acl;
 mod check;
+mod intent;
 mod linux;
 mod new_mode;
 #[cfg(test)]
@@ -13,8 +14,9 @@ mod text;
 
 pub use acl::{Acl, Class};
 pub use check::{Account, READ, SEARCH, WRITE};
+pub use intent::{Destination, Intent, Lost, decide};
 pub use linux::{LINUX_ACCESS_ACL, LINUX_DEFAULT_ACL};
-pub use new_mode::{NewMode, OverFile};
+pub use new_mode::{NewMode, USUAL_UMASK};
 pub use text::{ACL_BYTES_MAX, AclError};
 
 use crate::messages::master::{Attributes, Metadata, without_privileges};
@@ -25,7 +27,11 @@ pub const ACCESS_ACL: &str = "gabion.acl";
 pub const DEFAULT_ACL: &str = "gabion.acl.default";
 /// The names of both attributes.
 pub const ACL_ATTRIBUTES: [&str; 2] = [ACCESS_ACL, DEFAULT_ACL];
+/// The attribute in which Samba stores the ACL of Windows. Only Samba applies it, and the mode may allow much more.
+pub const WINDOWS_ACL: &str = "security.NTACL";
 
+/// The bits of a mode that apply to the owner.
+pub const OWNER_BITS: u32 = 0o700;
 /// The bits of a mode that allow reading, writing and executing.
 pub const ACCESS_BITS: u32 = 0o777;
 /// The bit by which a program runs as its owner.
@@ -55,6 +61,8 @@ pub struct Permissions {
     pub group: String,
     /// The ACL that new entries of a directory inherit.
     pub default_acl: Option<Acl>,
+    /// The value of the attribute [`WINDOWS_ACL`], if that was read.
+    pub windows_acl: Option<Vec<u8>>,
     /// The mode that programs see. With an ACL, its group bits are the mask.
     mode: u32,
     acl: Option<Acl>,
@@ -70,6 +78,7 @@ impl Permissions {
             owner: owner.to_owned(),
             group: group.to_owned(),
             default_acl: acl(DEFAULT_ACL),
+            windows_acl: attribute(WINDOWS_ACL).map(<[u8]>::to_vec),
             mode,
             acl: None,
         };
@@ -77,6 +86,15 @@ impl Permissions {
             permissions.set_acl(acl);
         }
         permissions
+    }
+
+    /// Returns the permissions of an entry of which only the `mode` is known.
+    #[must_use]
+    pub fn of_mode(mode: u32) -> Self {
+        Self {
+            mode,
+            ..Self::default()
+        }
     }
 
     /// Does what [`Self::read`] does, for the `attributes` in an answer of the masters.
@@ -154,7 +172,7 @@ impl Permissions {
         self.acl = acl.is_extended().then_some(acl);
     }
 
-    /// Returns the permissions of a new entry in the directory that has these. It has no owner yet.
+    /// Returns the permissions of a new entry in the directory that has these. It has no owner yet. This is a part of [`decide`].
     #[must_use]
     pub fn for_new(&self, kind: NewEntry, asked: NewMode) -> Self {
         let mut new = Self {
@@ -172,38 +190,6 @@ impl Permissions {
             new.default_acl = (kind == NewEntry::Directory).then(|| default.clone());
         }
         new
-    }
-
-    /// Returns the number by which a command asks for the mode of a copy of this file. The copy does not get its ACL, but the mask
-    /// decides what a default ACL may allow, as with `cp`.
-    #[must_use]
-    pub fn mode_for_copy(&self) -> u32 {
-        let (mode, over_file) = (self.stored_mode(), OverFile::SetUnlessAcl);
-        let masked = self.mode & !mode;
-        self.acl.as_ref().map_or(mode, |_| {
-            NewMode {
-                mode,
-                masked,
-                over_file,
-            }
-            .encode()
-        })
-    }
-
-    /// Returns the permissions of a file that replaces the one which has these.
-    #[must_use]
-    pub fn for_replacement(mut self, asked: NewMode) -> Self {
-        self.mode &= ACCESS_BITS;
-        match asked.over_file {
-            OverFile::Keep => {}
-            OverFile::SetUnlessAcl if self.acl.is_some() => {}
-            OverFile::Set | OverFile::SetUnlessAcl => {
-                // The new content must not run with the rights of the former owner.
-                let has_owner = !self.owner.is_empty() || !self.group.is_empty();
-                self.set_mode(asked.mode & !if has_owner { SETUID | SETGID } else { 0 });
-            }
-        }
-        self
     }
 
     /// Returns whether these permissions may allow someone more than the `former` ones. A change of the owner does not count.

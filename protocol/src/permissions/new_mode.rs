@@ -1,42 +1,30 @@
-//! The mode that a command asks for when it creates an entry **[format]**.
+//! What a command asks for when it creates an entry **[format]**.
 //!
 //! Released types have one number for it, and cannot grow. From [`crate::Feature::Permissions`] on, the upper bits of that number
 //! may say more. Its lowest twelve bits always are a mode that is safe to use on its own.
 
-use super::{ACCESS_BITS, NewEntry};
+use super::{ACCESS_BITS, NewEntry, OWNER_BITS, Permissions, STICKY};
 
-/// The modes that clients send if their caller has chosen none.
-const USUAL_FILE_MODE: u32 = 0o644;
-const USUAL_DIRECTORY_MODE: u32 = 0o755;
-/// The umask that leads to those modes.
-const USUAL_UMASK: u32 = 0o022;
+/// The umask of a client that states none.
+pub const USUAL_UMASK: u32 = 0o022;
 
 const MODE_BITS: u32 = 0o7777;
 const MASKED_SHIFT: u32 = 16;
-/// Marks a number that has all fields. The two bits below it are the [`OverFile`].
+/// Marks a number that has all fields.
 const ENCODED: u32 = 1 << 30;
-const OVER_FILE_SHIFT: u32 = 28;
+const CHOSEN: u32 = 1 << 29;
+/// At feature level 5, this bit makes a mode count as chosen unless the replaced file has an ACL. Later levels ignore it.
+const CHOSEN_UNLESS_ACL: u32 = 1 << 28;
 
-/// What the mode of a new file means for the file that it replaces. That file's owner, group and ACL stay in any case.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum OverFile {
-    /// The former mode stays, as with `open`.
-    Keep = 0,
-    /// The mode is set, unless an ACL decides who has access.
-    SetUnlessAcl = 1,
-    /// The mode is set, as with `chmod`.
-    Set = 2,
-}
-
-/// The mode of a new entry.
+/// The mode that a new entry asks for. [`super::decide`] turns it into permissions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NewMode {
     /// The mode in a directory without a default ACL.
     pub mode: u32,
     /// The bits that the umask has removed. A default ACL decides on them instead.
     pub masked: u32,
-    /// What happens if a file is replaced.
-    pub over_file: OverFile,
+    /// Whether the user has chosen this mode. Only then does it apply to a file that replaces another.
+    pub is_chosen: bool,
 }
 
 impl NewMode {
@@ -47,42 +35,88 @@ impl NewMode {
         Self {
             mode: mode & !masked,
             masked,
-            over_file: OverFile::Keep,
+            is_chosen: false,
         }
     }
 
-    /// Reads the `number` in a command. A plain mode counts as the caller's choice, unless it is the usual one for the `kind`.
+    /// Returns the request for an entry that has no source, as with `>` or `mkdir`.
+    #[must_use]
+    pub fn create(kind: NewEntry, umask: u32) -> Self {
+        Self::masked(if kind == NewEntry::Directory { 0o777 } else { 0o666 }, umask)
+    }
+
+    /// Returns the request for a copy of `source`, as with `cp`. The copy gets neither its owner nor its ACLs, so it gets no setuid
+    /// or setgid bit, and no access that an ACL denies. The owner can always fill the copy of a directory.
+    #[must_use]
+    pub fn copy(source: &Permissions, kind: NewEntry, umask: u32) -> Self {
+        let allowed = if source.windows_acl.is_some() {
+            OWNER_BITS
+        } else {
+            ACCESS_BITS
+        };
+        let mode = source.stored_mode() & allowed;
+        let mut asked = match kind {
+            NewEntry::Directory => Self::masked(mode | OWNER_BITS | source.mode & STICKY, umask),
+            NewEntry::File | NewEntry::Symlink => Self::masked(mode, umask),
+        };
+        // A default ACL may allow as much as the source's mask does, unless the source shuts somebody out.
+        if source.acl().is_some_and(|acl| acl.restricted().next().is_none()) {
+            asked.masked |= source.mode & allowed & !mode;
+        }
+        asked
+    }
+
+    /// Returns the request for a `mode` that the user has named.
+    #[must_use]
+    pub fn chosen(mode: u32) -> Self {
+        Self {
+            is_chosen: true,
+            ..Self::masked(mode, 0)
+        }
+    }
+
+    /// Reads the `number` in the command of a client that has the [`USUAL_UMASK`].
     #[must_use]
     pub fn decode(number: u32, kind: NewEntry) -> Self {
-        let usual = match kind {
-            NewEntry::Directory => USUAL_DIRECTORY_MODE,
-            NewEntry::File | NewEntry::Symlink => USUAL_FILE_MODE,
-        };
-        if number == usual {
-            return Self::masked(usual | USUAL_UMASK, USUAL_UMASK);
+        Self::decode_with(number, kind, USUAL_UMASK)
+    }
+
+    /// Reads the `number` in a command. The plain modes 644 for a file and 755 for a directory stand for [`Self::create`], and all
+    /// other plain modes for [`Self::chosen`].
+    #[must_use]
+    pub fn decode_with(number: u32, kind: NewEntry, umask: u32) -> Self {
+        if number == Self::create(kind, USUAL_UMASK).mode {
+            return Self::create(kind, umask);
         }
         if number & ENCODED == 0 {
-            let (mode, masked, over_file) = (number, 0, OverFile::Set);
-            return Self {
-                mode,
-                masked,
-                over_file,
-            };
+            return Self::chosen(number);
         }
         Self {
             mode: number & MODE_BITS,
             masked: number >> MASKED_SHIFT & ACCESS_BITS,
-            over_file: match number >> OVER_FILE_SHIFT & 0b11 {
-                1 => OverFile::SetUnlessAcl,
-                2 => OverFile::Set,
-                _ => OverFile::Keep,
-            },
+            is_chosen: number & (CHOSEN | CHOSEN_UNLESS_ACL) == CHOSEN,
         }
     }
 
     /// Returns the number for a command, at [`crate::Feature::Permissions`] or later.
     #[must_use]
     pub fn encode(self) -> u32 {
-        ENCODED | (self.over_file as u32) << OVER_FILE_SHIFT | self.masked << MASKED_SHIFT | self.mode & MODE_BITS
+        ENCODED | if self.is_chosen { CHOSEN } else { 0 } | self.masked << MASKED_SHIFT | self.mode & MODE_BITS
+    }
+
+    /// Returns the number that a copy of `source` asks for in a log entry of feature level 5.
+    #[must_use]
+    pub fn copy_at_level_5(source: &Permissions) -> u32 {
+        let mode = source.stored_mode();
+        match source.acl() {
+            Some(_) => ENCODED | CHOSEN_UNLESS_ACL | (source.mode & !mode) << MASKED_SHIFT | mode & MODE_BITS,
+            None => mode,
+        }
+    }
+
+    /// Returns whether `number` sets the mode of a replaced file without an ACL in a log entry of feature level 5.
+    #[must_use]
+    pub fn is_chosen_at_level_5(number: u32) -> bool {
+        number & (ENCODED | CHOSEN | CHOSEN_UNLESS_ACL) == ENCODED | CHOSEN_UNLESS_ACL
     }
 }

@@ -12,11 +12,13 @@ fn acl(text: &str) -> Acl {
 fn the_stored_forms_are_frozen() {
     assert_eq!(acl(SAMPLE).to_string(), SAMPLE);
     assert_eq!(Vec::from_iter(acl(SAMPLE).names(Class::Group)), ["domain users"]);
-    let asked = NewMode {
-        over_file: OverFile::SetUnlessAcl,
-        ..NewMode::masked(0o2666, 0o027)
-    };
-    assert_eq!(asked.encode(), 0x5016_05a0);
+    let asked = NewMode::masked(0o2666, 0o027);
+    assert_eq!(
+        (asked.encode(), NewMode::chosen(0o644).encode()),
+        (0x4016_05a0, 0x6000_01a4)
+    );
+    assert!(NewMode::is_chosen_at_level_5(0x5016_05a0));
+    assert_eq!(NewMode::decode(0x5016_05a0, NewEntry::File), asked);
     assert_eq!(NewMode::decode(asked.encode(), NewEntry::File), asked);
 }
 

@@ -243,6 +243,25 @@ fn a_tree_goes_on_where_it_was_killed() {
     cluster.assert_clean();
 }
 
+/// In a file of records that end in their own CRC, every beginning has the same CRC whatever the records hold.
+#[test]
+fn an_equal_crc_does_not_resume_the_upload_of_another_file() {
+    let cluster = Cluster::plan().masters(1).start();
+    let local = cluster.scratch("big");
+    let write = |filler| std::fs::write(&local, super::equal_crc::record(filler, 4096).repeat(10_240)).unwrap();
+    for (to, filler) in [("/rewritten", 1), ("/other", 2)] {
+        write(1);
+        let before = sent(&cluster);
+        kill_midway(upload(&cluster, &local, to), || {
+            sent(&cluster) > before + STREAMS * CHUNK
+        });
+        write(filler);
+        let outcome = upload(&cluster, &local, to).run().ok();
+        assert_eq!(kept(&outcome) > 0, filler == 1, "{outcome}");
+        assert!(cluster.gabion().args(["cat", to]).run().ok().stdout == std::fs::read(&local).unwrap());
+    }
+}
+
 /// A source that changed meanwhile is transferred from its beginning, and the user is told.
 #[test]
 fn a_source_that_changed_is_not_mixed_with_what_was_there() {

@@ -44,7 +44,7 @@ Each file appears atomically when its upload is complete. If DST is a symlink, -
 symlink's target. If SRC itself is a symlink, it is followed. Symlinks inside a directory are
 uploaded as symlinks, after all other files.
 
-With --resume, data that was already uploaded is verified by checksum instead of being sent again.
+With --resume, data that was already uploaded is verified instead of being sent again.
 You must use the same key as before, and resume within a day. Uploads from a pipe cannot be resumed.", "\
 Examples:
   # Upload a file into a directory
@@ -133,7 +133,7 @@ pub(crate) struct Download {
     /// Replace existing local files
     #[arg(short, long)]
     pub(crate) force: bool,
-    /// Flush each file to the local disk (fsync) before giving it its final name
+    /// Flush new files and their names to the local disk (fsync); a file that replaces another is always flushed first
     #[arg(long)]
     pub(crate) sync: bool,
     /// Resume an interrupted download of the same files
@@ -158,8 +158,8 @@ pub(crate) struct Download {
 SRC and DST are directories. Exactly one of them must be on the cluster; write that one as
 gabion:/path. The contents of SRC are copied directly into DST, not into a subdirectory of it.
 
-Only files that differ in size or checksum are transferred. To compare them, the command reads the
-local file and asks the masters for the remote file's checksum. When a file on the cluster is
+Only files that differ in size or content are transferred. To compare them, the command reads the
+local file and asks the masters for the remote file's hash. When a file on the cluster is
 replaced, its old version does not go to the trash. Symlinks are copied as symlinks. Excluded files
 are never transferred, compared or removed. Without --archive, neither are devices and pipes.
 
@@ -211,9 +211,9 @@ pub(crate) struct Sync {
 
 #[derive(Debug, Args)]
 #[command(after_help = with_patterns("\
-The command reads the local files and compares them with the sizes and checksums that the masters
-have recorded. It downloads a file only if its checksum is unknown, for example after a partial
-overwrite. Two symlinks are equal if they have the same target. To compare byte by byte, use
+The command reads the local files and compares them with the sizes and hashes that uploads have
+recorded. A file without a hash, for example one from a mount or from S3, is downloaded and compared
+once. Two symlinks are equal if they have the same target. To always compare byte by byte, use
 `gabion-verify tree`.
 
 The exit code is 0 if there are no differences. It is 8 if there are differences, or if some files

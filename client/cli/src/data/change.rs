@@ -178,7 +178,7 @@ pub(crate) async fn set_replicas(context: &Context, set: SetReplicas) -> Result<
     let mut files = Vec::new();
     let mut set_one = async |client: &Client, path: &FsPath| {
         context.stop.check()?;
-        client.open_file(path).await?.set_replicas(set.replicas).await?;
+        client.set_replicas(path, set.replicas).await?;
         files.push(path.clone());
         Ok::<_, Error>(())
     };

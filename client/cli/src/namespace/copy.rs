@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use gabion_client::procedures::parts::RemoteRoot;
 use gabion_client::terminal::{Failure, Progress, Tally, text};
 use gabion_client::{CopyOptions, EntryKind, LinkOptions, Walk};
+use gabion_protocol::output::note;
 use gabion_protocol::{ErrorCode, FsPath};
 
 use crate::args::{Concat, Copy};
@@ -78,7 +79,18 @@ async fn copy_one(context: &Context, copy: &Copy, source: &FsPath, to: FsPath) -
         _ => {
             let copied = context.client.copy(std::slice::from_ref(source), &to, options).await;
             let help = "use `gabion cp -r` to copy a directory; a file cannot replace a directory";
-            copied.map_err(|error| advised(error, copy.force).advise(ErrorCode::IsDirectory, help))?
+            let copied = copied.map_err(|error| advised(error, copy.force).advise(ErrorCode::IsDirectory, help))?;
+            // Only a file that was replaced can be more open than the source.
+            if copy.force
+                && let Ok((_, original)) = context.client.resolve(source).await
+                && copied.mode & !original.mode & 0o044 != 0
+            {
+                note(format_args!(
+                    "warning: more users can read {} than the source, because an existing file keeps its permissions",
+                    text::printable(to.as_str())
+                ));
+            }
+            copied
         }
     };
     Ok(TreeSize {

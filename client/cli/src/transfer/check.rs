@@ -87,17 +87,14 @@ fn table(findings: &[Finding]) -> Table {
 fn summary(counts: &Counts, findings: &[Finding]) -> String {
     let fetched = match counts.fetched {
         0 => "nothing downloaded".to_owned(),
-        number => format!(
-            "{} downloaded because no checksum was recorded",
-            text::count(number, "file")
-        ),
+        number => format!("{} downloaded because no hash was known", text::count(number, "file")),
     };
     let verdict = match findings.len() as u64 {
         0 => "no differences".to_owned(),
         number => text::count(number, "difference"),
     };
     let bytes = text::size(counts.bytes);
-    format!("compared {counts}, {bytes}, by size and crc32, {fetched}: {verdict}")
+    format!("compared {counts}, {bytes}, by size and hash, {fetched}: {verdict}")
 }
 
 #[cfg(test)]
@@ -128,7 +125,7 @@ missing  a\\n   a file that exists only locally
         (counts.files, counts.directories, counts.bytes) = (2, 1, 9);
         assert_eq!(
             summary(&counts, &findings),
-            "compared 2 files and 1 directory, 9 B, by size and crc32, nothing downloaded: 2 differences"
+            "compared 2 files and 1 directory, 9 B, by size and hash, nothing downloaded: 2 differences"
         );
     }
 }

@@ -2,7 +2,7 @@
 
 use gabion_client::objects::{self, ETAG, HEADER_PREFIX, TAGS};
 use gabion_client::{AttributeChange, FileReader, Metadata, Precondition};
-use gabion_protocol::permissions::Permissions;
+use gabion_protocol::permissions::{NewEntry, NewMode, Permissions, USUAL_UMASK};
 use gabion_protocol::process::wall_ms;
 use hyper::HeaderMap;
 use hyper::header::HeaderName;
@@ -183,7 +183,7 @@ async fn try_copy(source: Source, target: &Object, request: &Verified) -> S3Resu
             Ok(_) => match destination
                 .move_in(
                     &staged,
-                    Permissions::of(&source.found).mode_for_copy() & !0o7000,
+                    NewMode::copy(&Permissions::of(&source.found), NewEntry::File, USUAL_UMASK).encode(),
                     records::stamps_among(&changes),
                 )
                 .await

@@ -14,7 +14,7 @@ use gabion_client::{
     AttributeChange, AttributeFilter, ChangeOptions, CreateOptions, Error, ErrorCode, FsPath, Ino, Metadata,
     Precondition,
 };
-use gabion_protocol::permissions::{NewEntry, NewMode, OverFile};
+use gabion_protocol::permissions::{NewEntry, NewMode};
 use gabion_protocol::process::wall_ms;
 use hyper::HeaderMap;
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
@@ -128,8 +128,8 @@ impl<'a> Destination<'a> {
     ) -> S3Result<Metadata> {
         let bucket = &self.object.bucket;
         if bucket.client.supports_permissions().await.map_err(from_cluster)? {
-            let (over_file, asked) = (OverFile::Keep, NewMode::decode(mode, NewEntry::File));
-            let mode = NewMode { over_file, ..asked }.encode();
+            let (is_chosen, asked) = (false, NewMode::decode(mode, NewEntry::File));
+            let mode = NewMode { is_chosen, ..asked }.encode();
             changes.push(AttributeChange::Inherit { mode });
         }
         let (names, change) = (bucket.names(), self.change(changes));

@@ -2,6 +2,7 @@
 
 use gabion_protocol::WireError;
 use gabion_protocol::messages::master::{Edit, Mutated, Mutation, MutationTimes, Op, Response};
+use gabion_protocol::permissions::{NewEntry, NewMode, Permissions};
 
 use crate::base::error::unexpected_from_master;
 use crate::data::edit::command;
@@ -48,6 +49,28 @@ impl Client {
     pub async fn supports_permissions(&self) -> Result<bool, Error> {
         self.state.masters.session().await?;
         Ok(self.is_known_at_level(gabion_protocol::Feature::Permissions.level()))
+    }
+
+    /// Returns the value of [`crate::CreateOptions::mode`] or [`crate::DirOptions::mode`] that stands for `asked`.
+    ///
+    /// # Errors
+    /// Any error of reaching the masters ([`Error`]).
+    #[doc(hidden)]
+    pub async fn mode_number(&self, asked: NewMode) -> Result<u32, Error> {
+        Ok(match self.supports_permissions().await? {
+            true => asked.encode(),
+            false => asked.mode,
+        })
+    }
+
+    /// Returns the value of [`crate::CreateOptions::mode`] for a copy of a file that has this `mode`.
+    ///
+    /// # Errors
+    /// Any error of reaching the masters ([`Error`]).
+    #[doc(hidden)]
+    pub async fn mode_for_copy(&self, mode: u32) -> Result<u32, Error> {
+        let asked = NewMode::copy(&Permissions::of_mode(mode), NewEntry::File, self.state.config.umask);
+        self.mode_number(asked).await
     }
 }
 

@@ -10,12 +10,12 @@ use gabion_protocol::messages::master::{
     ChangeOptions, CopyFiles, Entry, FileVersion, Metadata, Op, PlacementRequest, Query, Response, SizeHint,
     UploadOptions,
 };
-use gabion_protocol::permissions::Permissions;
+use gabion_protocol::permissions::{NewEntry, NewMode, Permissions};
 use gabion_protocol::{ErrorCode, FsPath, Ino, WireError};
 
 use crate::base::error::{Context as _, unexpected_from_master};
 use crate::base::options::setters;
-use crate::connections::masters::Session;
+use crate::connections::masters::{Session, is_verbatim};
 use crate::data::edit::{self, publishing};
 use crate::{Client, Error};
 
@@ -174,10 +174,11 @@ impl Client {
         let length = originals.iter().map(|entry| entry.length).fold(0, u64::saturating_add);
         let (masters, mut mode) = (&self.state.masters, first.mode);
         let session = masters.session().await?;
-        if masters.has_reached(Feature::Permissions.level()) {
+        if masters.has_reached(Feature::Permissions.level()) && !is_verbatim() {
             let path = sources[0].clone();
             if let Response::Attributes(attributes) = masters.query(Query::Attributes { path }).await? {
-                mode = Permissions::with_attributes(mode, &attributes).mode_for_copy();
+                let source = Permissions::with_attributes(mode, &attributes);
+                mode = NewMode::copy(&source, NewEntry::File, self.state.config.umask).encode();
             }
         }
         let open = Op::OpenSized {

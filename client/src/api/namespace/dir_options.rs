@@ -8,7 +8,8 @@ use crate::base::options::setters;
 pub struct DirOptions {
     /// Whether missing directories above are created, and a directory that exists already is no error.
     pub parents: bool,
-    /// Permission bits of the directory itself.
+    /// Permission bits of the directory itself. The default, `0o755`, leaves them to [`Config::umask`](crate::Config::umask) or to
+    /// a default ACL.
     pub mode: u32,
 }
 

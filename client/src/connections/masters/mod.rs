@@ -34,6 +34,7 @@ use gabion_protocol::messages::master::{
     SessionCommand, SignedAppend, WriteBack,
 };
 use gabion_protocol::net::{Dialer, PathStats};
+use gabion_protocol::permissions::USUAL_UMASK;
 use gabion_protocol::{ErrorCode, Feature, WireError};
 use parking_lot::Mutex;
 
@@ -49,6 +50,7 @@ pub use on_behalf::on_behalf_of;
 use one_cluster::{ClusterCheck, is_change, survey_timeout};
 use session::Sessions;
 pub(crate) use session::{CommandPermit, Session};
+pub(crate) use verbatim::applies as is_verbatim;
 pub use verbatim::verbatim;
 
 /// Most master addresses that are kept: redirects of a broken cluster must not make the list grow without end.
@@ -69,6 +71,7 @@ pub(crate) struct Masters {
     holder: Option<HolderId>,
     /// Whether commands are forbidden to follow symlinks.
     pub(crate) refuses_symlinks: bool,
+    umask: u32,
     sessions: Sessions,
     /// For records that chunkservers carry to the masters: such a permit is held while chunks are requested, which
     /// takes commands of the other session. In one session these would wait for permits that wait for them.
@@ -155,7 +158,7 @@ fn session_expired() -> WireError {
 }
 
 impl Masters {
-    pub(crate) fn new(addresses: &[String], dialer: Dialer, wait: Duration) -> Arc<Self> {
+    pub(crate) fn new(addresses: &[String], dialer: Dialer, wait: Duration, umask: u32) -> Arc<Self> {
         let mut fleet = MasterList::default();
         for address in addresses {
             fleet.position(address);
@@ -167,7 +170,7 @@ impl Masters {
             dialer,
             wait,
             None,
-            false,
+            (false, umask),
         )
     }
 
@@ -181,7 +184,7 @@ impl Masters {
             self.dialer.clone(),
             self.wait,
             Some(holder),
-            self.refuses_symlinks,
+            (self.refuses_symlinks, self.umask),
         )
     }
 
@@ -195,7 +198,7 @@ impl Masters {
             self.dialer.clone(),
             self.wait,
             self.holder,
-            true,
+            (true, self.umask),
         )
     }
 
@@ -212,7 +215,7 @@ impl Masters {
             self.dialer.clone(),
             wait,
             None,
-            self.refuses_symlinks,
+            (self.refuses_symlinks, self.umask),
         )
     }
 
@@ -223,13 +226,14 @@ impl Masters {
         dialer: Dialer,
         wait: Duration,
         holder: Option<HolderId>,
-        refuses_symlinks: bool,
+        (refuses_symlinks, umask): (bool, u32),
     ) -> Arc<Self> {
         Arc::new_cyclic(|me| Self {
             dialer,
             wait,
             holder,
             refuses_symlinks,
+            umask,
             fleet: Mutex::new(fleet),
             check,
             leases,
@@ -268,7 +272,9 @@ impl Masters {
         };
         let claims = keeps_open && self.has_reached(Feature::AtomicCalls.level());
         let verbatim = verbatim::applies() && self.has_reached(Feature::Permissions.level());
+        let states_umask = self.umask != USUAL_UMASK && self.has_reached(Feature::SafeDefaults.level());
         let fields = CommandFields::default()
+            .umask(states_umask.then_some(self.umask))
             .no_symlinks(no_symlinks)
             .claims(claims)
             .verbatim(verbatim);

@@ -11,6 +11,6 @@ pub fn verbatim<F: Future>(work: F) -> impl Future<Output = F::Output> {
 }
 
 /// Returns whether the current task is within [`verbatim`].
-pub(super) fn applies() -> bool {
+pub(crate) fn applies() -> bool {
     VERBATIM.try_with(|()| ()).is_ok()
 }

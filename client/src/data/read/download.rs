@@ -84,7 +84,8 @@ impl FileReader {
     }
 
     /// Downloads the file to the local path `target`, where nothing appears before the whole file is there and
-    /// verified. After a failure nothing is left. A symlink at `target` is replaced, not followed. `progress` is called
+    /// verified. After a failure nothing is left. A file at `target` passes its permissions on, and a symlink is
+    /// replaced, not followed. `progress` is called
     /// with the number of bytes read so far.
     ///
     /// # Errors
@@ -117,7 +118,8 @@ impl FileReader {
         let (to, mode) = (target.clone(), self.entry().mode);
         let (unplaced, file, write_out) = on_disk_thread(move || {
             place::check_target(&to, options)?;
-            let unplaced = Unplaced::beside(&to, mode).map_err(|error| cannot_write(&to, &error))?;
+            let unplaced = Unplaced::beside(&to, place::first_mode(&to, mode, options))
+                .map_err(|error| cannot_write(&to, &error))?;
             let file = unplaced.file.try_clone().map_err(|error| cannot_write(&to, &error))?;
             Ok((unplaced, file, WriteOut::for_target(&to, options)))
         })
@@ -146,7 +148,7 @@ impl FileReader {
         on_disk_thread(move || {
             place::check_target(&to, options)?;
             let write = || {
-                let unplaced = Unplaced::beside(&to, mode)?;
+                let unplaced = Unplaced::beside(&to, place::first_mode(&to, mode, options))?;
                 unplaced.file.write_all_at(&bytes, 0)?;
                 confirm(&unplaced.file)?;
                 unplaced.take_name(&to, options)

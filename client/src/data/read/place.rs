@@ -4,7 +4,8 @@
 //! the process ends, the kernel removes what has been written. Elsewhere the file has a hidden name beside the target.
 //!
 //! Invariants: the target's name leads to what it led to before, or to the whole new file. For a name that was taken
-//! this holds after a crash of the machine too: the bytes are on the disk no later than the name.
+//! this holds after a crash of the machine too: the bytes are on the disk no later than the name. A file that replaces another is
+//! private until it has got that file's permissions.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -13,6 +14,7 @@ use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
 
+use gabion_protocol::permissions::{NewEntry, NewMode, Permissions};
 use gabion_protocol::{Action, ErrorCode, WireError};
 use rustix::fs::{AtFlags, CWD, OFlags, RenameFlags, linkat, renameat_with};
 use rustix::io::Errno;
@@ -20,6 +22,7 @@ use rustix::io::Errno;
 use super::options::DownloadOptions;
 use crate::Error;
 use crate::base::random;
+use crate::local::permissions::{self, PRIVATE_FILE};
 use crate::local::pinned_path::PinnedPath;
 
 /// Directory in which the kernel shows the descriptors of this process. Through it a file without a name gets one.
@@ -32,6 +35,14 @@ pub(super) fn check_target(target: &PinnedPath, options: DownloadOptions) -> Res
         return Err(cannot_write(target, &io::ErrorKind::AlreadyExists.into()));
     }
     Ok(())
+}
+
+/// Returns the mode with which the download of a file that has the mode `source` is created. The system applies the umask or a default ACL.
+pub(super) fn first_mode(target: &Path, source: u32, options: DownloadOptions) -> u32 {
+    if !options.preserves && permissions::regular_file(target).is_some() {
+        return PRIVATE_FILE;
+    }
+    NewMode::copy(&Permissions::of_mode(options.mode.unwrap_or(source)), NewEntry::File, 0).mode
 }
 
 /// Returns the error of a download to `target` that failed on this machine.
@@ -70,7 +81,7 @@ fn check_replaceable(target: &PinnedPath) -> Result<(), Error> {
 
 /// Gives the complete `file`, whose name is `from`, the name `target`.
 pub(super) fn place(file: &File, from: &Path, target: &Path, options: DownloadOptions) -> io::Result<()> {
-    write_out(file, target, options)?;
+    prepare(file, target, options)?;
     rename(from, target, options)?;
     if options.sync {
         sync_directory(target)?;
@@ -78,15 +89,16 @@ pub(super) fn place(file: &File, from: &Path, target: &Path, options: DownloadOp
     Ok(())
 }
 
-/// Syncs what has to be on the disk before `file` becomes `target`. A crash soon after may leave a new name with an
-/// empty file, but never one that was taken before. ext4 and btrfs begin to write at such a rename, but do not wait for
-/// it: a power cut left ext4 with zeros under a name that had been another file's.
-fn write_out(file: &File, target: &Path, options: DownloadOptions) -> io::Result<()> {
-    if options.sync {
-        return file.sync_all();
+/// Gives `file` the permissions of the file that it replaces, and syncs what has to be on the disk before it becomes `target`. A crash
+/// soon after may leave a new name with an empty file, but never one that was taken before. ext4 and btrfs begin to write at such a
+/// rename, but do not wait for it: a power cut left ext4 with zeros under a name that had been another file's.
+fn prepare(file: &File, target: &Path, options: DownloadOptions) -> io::Result<()> {
+    let replaces = options.replace && is_taken(target);
+    if replaces && !options.preserves {
+        permissions::take_over(file, target);
     }
-    if options.replace && is_taken(target) {
-        file.sync_data()?;
+    if replaces || options.sync {
+        file.sync_all()?;
     }
     Ok(())
 }
@@ -141,7 +153,7 @@ impl Unplaced {
         // Readable too, because its content may have to be copied to get a name.
         options.read(true).write(true).custom_flags(flags);
         Ok(Self {
-            file: Arc::new(options.mode(permissions(mode)).open(directory_of(target))?),
+            file: Arc::new(options.mode(mode).open(directory_of(target))?),
             hidden: None,
         })
     }
@@ -164,13 +176,18 @@ impl Unplaced {
             return place(&self.file, &hidden.0, target, options);
         }
         // While the file has no name: this may take long, and if the process is killed, nothing is left.
-        write_out(&self.file, target, options)?;
+        let was_taken = is_taken(target);
+        prepare(&self.file, target, options)?;
         match link(&self.file, target) {
             Ok(()) => {}
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists && !options.replace => return Err(error),
             Err(_) => {
+                if !was_taken {
+                    // Another program may just have taken the name.
+                    prepare(&self.file, target, options)?;
+                }
                 let hidden = Hidden::beside(target)?;
-                self.take_hidden_name(&hidden.0)?;
+                self.take_hidden_name(&hidden.0, target, options)?;
                 rename(&hidden.0, target, options)?;
             }
         }
@@ -182,17 +199,17 @@ impl Unplaced {
         Ok(())
     }
 
-    /// Makes the file appear at `path`, where nothing is.
-    fn take_hidden_name(&self, path: &Path) -> io::Result<()> {
+    /// Makes the file appear at `path`, where nothing is, on its way to `target`.
+    fn take_hidden_name(&self, path: &Path, target: &Path, options: DownloadOptions) -> io::Result<()> {
         if link(&self.file, path).is_ok() {
             return Ok(());
         }
         // A file system may support files without a name but no hard links, and a rule of the system may forbid these.
         // A copy may always get a name.
         let mode = self.file.metadata()?.permissions().mode();
-        let mut copy = create(path, mode)?;
+        let mut copy = create(path, first_mode(target, mode, options))?;
         io::copy(&mut &*self.file, &mut copy)?;
-        copy.sync_data()
+        prepare(&copy, target, options)
     }
 }
 
@@ -204,12 +221,7 @@ fn link(file: &File, to: &Path) -> io::Result<()> {
 
 fn create(path: &Path, mode: u32) -> io::Result<File> {
     let mut options = OpenOptions::new();
-    options.write(true).create_new(true).mode(permissions(mode)).open(path)
-}
-
-/// Returns the permission bits of `mode` only: no set-user-id bit may come from the network.
-fn permissions(mode: u32) -> u32 {
-    mode & 0o777
+    options.write(true).create_new(true).mode(mode).open(path)
 }
 
 /// A name that is removed when this is dropped, unless the file has got another one by then.
@@ -263,7 +275,7 @@ mod tests {
                 let target = directory.path().join("a");
                 let options = DownloadOptions::default().sync(sync);
                 let write = |text: &str, options| {
-                    let unplaced = make(&target, 0o4640).unwrap();
+                    let unplaced = make(&target, first_mode(&target, 0o4640, options)).unwrap();
                     unplaced.file.write_all_at(text.as_bytes(), 0).unwrap();
                     unplaced.take_name(&target, options)
                 };
@@ -274,8 +286,10 @@ mod tests {
                 let refused = write("two", options).unwrap_err();
                 assert_eq!(refused.kind(), io::ErrorKind::AlreadyExists, "way {way}");
                 holds("one");
+                std::fs::set_permissions(&target, std::fs::Permissions::from_mode(0o4710)).unwrap();
                 write("three", options.replace(true)).unwrap();
                 holds("three");
+                assert_eq!(target.metadata().unwrap().mode() & 0o7777, 0o710, "way {way}");
                 std::fs::remove_file(&target).unwrap();
                 write("four", options.replace(true)).unwrap();
                 holds("four");

@@ -3,8 +3,8 @@
 //! The bytes are collected in a partial file whose name follows from the target's, so that the next run finds it.
 //! Beside it lies a note about the source. How much can be kept is not written anywhere: chunk by chunk, the local
 //! bytes are read again and compared with the CRC that the masters have recorded. So a crash, a lost page cache or
-//! another program's writing costs no more than the chunks it touched. The note only serves to tell the user that the
-//! source has changed.
+//! another program's writing costs no more than the chunks it touched. A CRC does not tell one version of a file from
+//! another, so nothing is kept unless the note names the present version.
 //!
 //! Invariants: a process that writes the partial file holds its lock, and has checked after locking it that the name
 //! still leads to it. A partial file takes the target's name only when the CRC of the whole is the one that the masters
@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use gabion_protocol::checksum::{RunningCrc, crc};
-use gabion_protocol::{Action, ErrorCode, WireError};
+use gabion_protocol::{Action, ErrorCode, Ino, WireError};
 use rustix::fs::{FlockOperation, OFlags, flock};
 use serde::{Deserialize, Serialize};
 
@@ -25,6 +25,7 @@ use super::FileReader;
 use super::options::DownloadOptions;
 use super::place::{self, cannot_write};
 use super::writer::WriteOut;
+use crate::data::edit;
 use crate::local::blocking::on_disk_thread;
 use crate::local::pinned_path::PinnedPath;
 use crate::{Error, local_crc};
@@ -61,6 +62,8 @@ struct Source {
     cluster: String,
     path: String,
     inode: u64,
+    /// This is `None` at feature level 1.
+    generation: Option<u32>,
     bytes: u64,
     crc32: u32,
     modified_ms: i64,
@@ -108,10 +111,10 @@ impl FileReader {
         options: DownloadOptions,
         progress: impl Fn(u64) + Send + Sync,
     ) -> Result<ResumedDownload, Error> {
-        let (to, source, mode) = (target.clone(), self.source(), self.entry().mode);
+        let (to, source, mode) = (target.clone(), self.source().await, self.entry().mode);
         let partial = on_disk_thread(move || {
             place::check_target(&to, options)?;
-            Partial::open(&to, &source, mode).map_err(|error| match error.kind() {
+            Partial::open(&to, &source, place::first_mode(&to, mode, options)).map_err(|error| match error.kind() {
                 io::ErrorKind::WouldBlock => busy(to.shown()),
                 _ => cannot_write(&to, &error),
             })
@@ -143,12 +146,18 @@ impl FileReader {
         Ok(resumed)
     }
 
-    fn source(&self) -> Source {
+    async fn source(&self) -> Source {
         let entry = self.entry();
+        let found = match self.path().is_in_snapshot() {
+            true => edit::stat_path(Ino::ROOT, self.path().clone()),
+            false => edit::stat_inode(entry.ino),
+        };
+        let found = self.0.client.masters.query(found).await;
         Source {
             cluster: self.0.client.config.key.cluster.to_string(),
             path: self.path().to_string(),
             inode: entry.ino.0,
+            generation: found.and_then(edit::metadata).ok().map(|found| found.generation),
             bytes: entry.length,
             crc32: entry.crc,
             modified_ms: entry.modified_ms,
@@ -231,14 +240,12 @@ impl Partial {
             let permits_more = metadata.mode() & 0o777 & !(mode | OWNER_WRITES) != 0;
             let found = match &noted {
                 _ if is_new || metadata.len() == 0 => Found::Nothing,
-                Some(noted) if noted == source => Found::Same,
-                // A power failure may have taken the note. The CRCs will show which chunks belong to this source.
-                None if !permits_more => Found::Same,
+                Some(noted) if noted == source && !permits_more => Found::Same,
                 Some(_) | None => Found::Other,
             };
             if found == Found::Other {
                 // A new file, with the permission bits of the new source.
-                was_other = noted.is_some();
+                was_other = noted.is_some_and(|noted| noted != *source);
                 std::fs::remove_file(&path)?;
                 continue;
             }
@@ -294,8 +301,8 @@ fn read_note(note: &Path) -> Option<Source> {
 
 /// Replaces the note as a whole, through a file that is created anew, so that no symlink can redirect it. The name of
 /// that file is the same each time, so that the next download removes what a killed one left. No other process writes
-/// here, because this one holds the lock of the partial file. The note is not synced: it is shown to the user, and
-/// nothing relies on it.
+/// here, because this one holds the lock of the partial file. The note is not synced: without it, the download
+/// only starts again.
 fn write_note(note: &Path, source: &Source) -> io::Result<()> {
     let mut next = note.as_os_str().to_owned();
     next.push("-next");
@@ -317,6 +324,7 @@ mod tests {
             cluster: "c".to_owned(),
             path: "/a".to_owned(),
             inode: 7,
+            generation: Some(0),
             bytes: 9,
             crc32,
             modified_ms: 0,
@@ -371,16 +379,25 @@ mod tests {
         assert_eq!((other.found, other.file.metadata().unwrap().len()), (Found::Other, 0));
         assert_eq!(other.file.metadata().unwrap().mode() & 0o777, 0o640);
         drop(other);
-        // Without its note, a partial file is kept for verification, unless it could show the data to more users.
-        for (mode, expected) in [(0o640, (Found::Same, 3)), (0o600, (Found::Nothing, 0))] {
+        // Nothing is kept without a note, or if the partial file could show the data to more users.
+        for (has_note, mode) in [(false, 0o640), (true, 0o600)] {
             let partial = open(2).unwrap();
             partial.file.write_all_at(b"123", 0).unwrap();
-            std::fs::write(&partial.note, "").unwrap();
+            if !has_note {
+                std::fs::write(&partial.note, "").unwrap();
+            }
             drop(partial);
             let again = Partial::open(&target, &source(2), mode).unwrap();
-            assert_eq!((again.found, again.file.metadata().unwrap().len()), expected);
+            assert_eq!((again.found, again.file.metadata().unwrap().len()), (Found::Nothing, 0));
             assert_eq!(read_note(&again.note), Some(source(2)));
         }
+        // A file that was overwritten in place can keep its length, its time and its CRC.
+        open(2).unwrap().file.write_all_at(b"123", 0).unwrap();
+        let overwritten = Source {
+            generation: Some(1),
+            ..source(2)
+        };
+        assert_eq!(Partial::open(&target, &overwritten, 0o640).unwrap().found, Found::Other);
         open(2).unwrap().take_name(&target, DownloadOptions::default()).unwrap();
         let left: Vec<_> = std::fs::read_dir(directory.path()).unwrap().collect();
         assert_eq!(left.len(), 1, "{left:?}");

@@ -4,11 +4,12 @@
 use std::fs::File;
 use std::sync::Arc;
 
-use gabion_protocol::FsPath;
 use gabion_protocol::limits::PACKET_BYTES;
 use gabion_protocol::messages::master::Entry;
 use gabion_protocol::process::monotonic;
+use gabion_protocol::{Feature, FsPath};
 use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
 
 use super::file_writer::{FileWriter, create_empty};
 use super::options::CreateOptions;
@@ -17,6 +18,7 @@ use super::upload::{Progress, Upload};
 use crate::Error;
 use crate::data::memory::OWN_BYTES;
 use crate::data::state::ClientState;
+use crate::local::content_hash::{self, ContentHash, FileState};
 use crate::policy::fast_link::{ChunkLanes, PERIOD};
 use crate::policy::long_link::CHUNK_BYTES_MIN;
 
@@ -25,15 +27,24 @@ const CUT_PACKETS: usize = 4;
 /// The memory of a chunk that reads its own packets: a window of four, one in the queue, and one that is being read.
 const LANE_BYTES: u64 = 6 * OWN_BYTES;
 
-/// Uploads the first `length` bytes of a local file.
+/// The beginning of a local file that is uploaded.
+#[derive(Debug)]
+pub(crate) struct LocalSource {
+    pub(crate) file: File,
+    pub(crate) length: u64,
+    /// Whether the new file gets a record of its [hash](content_hash).
+    pub(crate) records_hash: bool,
+}
+
+/// Uploads a local file.
 pub(crate) async fn upload_file(
     client: &Arc<ClientState>,
     path: &FsPath,
     options: CreateOptions,
-    file: File,
-    length: u64,
+    source: LocalSource,
     progress: Progress,
 ) -> Result<Entry, Error> {
+    let length = source.length;
     if length == 0 {
         // One log entry instead of two.
         return create_empty(client, path, options.into()).await;
@@ -44,11 +55,20 @@ pub(crate) async fn upload_file(
     };
     let mut writer = FileWriter::create(client, path, options).await?;
     writer.set_progress(progress);
-    copy_file(writer, Arc::new(file), length).await
+    copy_file(writer, Arc::new(source.file), length, source.records_hash).await
 }
 
 /// Writes what follows the bytes that are stored already, and finishes the file.
-pub(super) async fn copy_file(mut writer: FileWriter, file: Arc<File>, length: u64) -> Result<Entry, Error> {
+pub(super) async fn copy_file(
+    mut writer: FileWriter,
+    file: Arc<File>,
+    length: u64,
+    records_hash: bool,
+) -> Result<Entry, Error> {
+    let mut hashing = JoinSet::new();
+    if records_hash && writer.client.masters.has_reached(Feature::HiddenAttributes.level()) {
+        hashing.spawn(steady_hash(Arc::clone(&file), FileState::of(&file).ok(), length));
+    }
     writer.source = Some(Arc::clone(&file));
     // Besides these packets, one is being sent and one is being cut.
     writer.memory = writer.client.memory.open((CUT_PACKETS as u64 + 2) * OWN_BYTES);
@@ -76,13 +96,28 @@ pub(super) async fn copy_file(mut writer: FileWriter, file: Arc<File>, length: u
             .unwrap_or_else(|_| Err(Error::interrupted("cannot read the local file")))
     };
     match read {
-        Ok(()) => writer.finish().await,
+        Ok(()) if hashing.is_empty() => writer.finish().await,
+        Ok(()) => {
+            // Chunkservers must not wait for the end of a chunk while the hash catches up.
+            writer.end_open_chunk().await?;
+            match hashing.join_next().await {
+                // A new file has the generation 0.
+                Some(Ok(Some(hash))) => Ok(writer.finish_with(hash.record(0)).await?.entry),
+                _ => writer.finish().await,
+            }
+        }
         Err(error) => {
             let error = writer.fail(error);
             writer.give_up().await;
             Err(error)
         }
     }
+}
+
+/// Returns the hash of `file`, unless it cannot be read or has left the `state` in which its upload began.
+async fn steady_hash(file: Arc<File>, state: Option<FileState>, length: u64) -> Option<ContentHash> {
+    let (_, hash) = content_hash::of_file(Arc::clone(&file), length, |_| ()).await.ok()??;
+    state?.holds_for(&file).then_some(hash)
 }
 
 /// Sends the `length` bytes at `offset` of `file` to the job of their chunk. If that job has ended, it reports the reason.
@@ -139,14 +174,18 @@ impl FileWriter {
         Ok(())
     }
 
+    /// Ends the chunk that takes packets, if there is one.
+    async fn end_open_chunk(&mut self) -> Result<(), Error> {
+        let Some(chunk) = self.chunk.take() else { return Ok(()) };
+        let ended = self.end_chunk(chunk).await;
+        ended.map_err(|error| self.fail(error))
+    }
+
     /// Ends the chunk that takes packets, and leaves a hole of `bytes` after it, which reads as zeros and lies in no
     /// chunk.
     pub(super) async fn leave_hole(&mut self, bytes: u64) -> Result<(), Error> {
         self.send_buffered().await?;
-        if let Some(chunk) = self.chunk.take() {
-            let ended = self.end_chunk(chunk).await;
-            ended.map_err(|error| self.fail(error))?;
-        }
+        self.end_open_chunk().await?;
         self.seals.leave_hole(self.handed, bytes);
         self.handed += bytes;
         if let Some(upload) = &self.upload {

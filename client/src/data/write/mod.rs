@@ -59,7 +59,7 @@ pub use appender::Appender;
 pub use draft::Draft;
 pub use file_writer::FileWriter;
 pub(crate) use file_writer::create_empty;
-pub(crate) use local::upload_file;
+pub(crate) use local::{LocalSource, upload_file};
 pub(crate) use loose_chunk::LooseChunk;
 pub use options::CreateOptions;
 pub use queued::QueuedChange;

@@ -15,7 +15,8 @@ pub struct CreateOptions {
     pub replace: bool,
     /// Whether missing directories above the file are created.
     pub parents: bool,
-    /// Permission bits. With the default, `0o644`, a file that is replaced keeps its own, and a default ACL decides alone.
+    /// Permission bits. The default, `0o644`, leaves them to [`Config::umask`](crate::Config::umask) or to a default ACL, and a
+    /// file that is replaced keeps its own.
     pub mode: u32,
     /// Modification time, milliseconds since 1970; the time of the commit if `None`.
     pub modified_ms: Option<i64>,

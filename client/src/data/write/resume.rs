@@ -1,25 +1,33 @@
 //! Uploads that continue where an earlier one stopped: the masters keep what was recorded, and a client with the same
 //! key goes on with it.
 //!
-//! No file on this machine says what was sent. The masters find the upload by its path and the client's identity, and
-//! return length and CRC of what they have recorded. If the local file begins with just these bytes, the rest is sent;
-//! if not, it has changed and is sent from its beginning. Every chunk is recorded as soon as those before it are, so
-//! that at most the chunks in flight are sent again: one for each stream.
+//! The masters find the upload by its path and the client's identity, and return length and CRC of what they have recorded. If the
+//! local file begins with just these bytes, the rest is sent; if not, it has changed and is sent from its beginning. An equal CRC does
+//! not prove that, so the stored bytes are read back unless a note on this machine shows that they came from the same, unchanged file.
+//!
+//! Every chunk is recorded as soon as those before it are, so that at most the chunks in flight are sent again: one for each stream.
 
 use std::fs::File;
+use std::io::Write as _;
 use std::sync::Arc;
 
-use gabion_protocol::FsPath;
 use gabion_protocol::checksum::RunningCrc;
 use gabion_protocol::messages::master::Entry;
+use gabion_protocol::{Feature, FsPath};
 
 use super::file_writer::{FileWriter, cannot_write};
-use super::local::{copy_file, upload_file};
+use super::local::{LocalSource, copy_file, upload_file};
 use super::options::CreateOptions;
+use super::packet::read_packet;
 use super::seals::Seals;
 use super::upload::{Progress, Upload};
 use crate::data::state::ClientState;
-use crate::{Error, local_crc};
+use crate::local::cache::CacheFile;
+use crate::local::content_hash::FileState;
+use crate::{Error, FileReader, local_crc};
+
+/// The most stored bytes that are read back at once.
+const COMPARED_BYTES: u64 = 8 << 20;
 
 /// What a resumed upload found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -30,37 +38,51 @@ pub struct ResumedUpload {
     pub source_changed: bool,
 }
 
-/// Uploads the first `length` bytes of a local file, except those that an earlier call has stored.
+/// Uploads a local file, except the bytes that an earlier call has stored.
 pub(crate) async fn resume_file(
     client: &Arc<ClientState>,
     path: &FsPath,
     options: CreateOptions,
-    file: File,
-    length: u64,
+    source: LocalSource,
     progress: Progress,
 ) -> Result<(Entry, ResumedUpload), Error> {
+    let length = source.length;
     let session = client.masters.session().await;
     let defaults = session.map_err(|error| cannot_write(path, error))?.defaults();
     if length <= options.chunk_bytes.unwrap_or(defaults.chunk_bytes) {
         // Nothing is kept of an upload that consists of a single chunk.
-        let entry = upload_file(client, path, options, file, length, progress).await?;
+        let entry = upload_file(client, path, options, source, progress).await?;
         return Ok((entry, ResumedUpload::default()));
     }
-    let file = Arc::new(file);
+    let state = FileState::of(&source.file).map_err(|error| Error::local("cannot read the local file", &error))?;
+    let file = Arc::new(source.file);
+    let note = CacheFile::about(&format!("upload {} {path}", client.config.key.cluster));
+    let origin_of = |upload: &Upload| [upload.ino.0.to_be_bytes().to_vec(), state.to_bytes()].concat();
     let mut resumed = ResumedUpload::default();
     let (upload, beginning) = loop {
         let opened = Upload::resume(client, path, options.clone().into(), length).await;
         let (upload, beginning) = opened.map_err(|error| cannot_write(path, error))?;
-        if is_beginning(&file, length, beginning).await? {
+        let is_noted = note.as_ref().is_some_and(|note| note.read() == origin_of(&upload));
+        if has_crc(&file, length, beginning).await?
+            && (is_noted || has_stored_bytes(&file, &upload, beginning.len()).await?)
+        {
             break (upload, beginning);
         }
         resumed.source_changed = true;
         upload.abort().await.map_err(|error| cannot_write(path, error))?;
     };
+    if let Some(note) = &note {
+        note.remove();
+        let _ = note.append().map(|mut note| note.write_all(&origin_of(&upload)));
+    }
     resumed.kept = beginning.len();
     progress(beginning.len());
     upload.on_progress(progress);
-    let entry = copy_file(writer_after(client, path, options, upload, beginning), file, length).await?;
+    let writer = writer_after(client, path, options, upload, beginning);
+    let entry = copy_file(writer, file, length, source.records_hash).await?;
+    if let Some(note) = note {
+        note.remove();
+    }
     Ok((entry, resumed))
 }
 
@@ -90,12 +112,31 @@ fn writer_after(
     writer
 }
 
-/// Whether the local file of `length` bytes begins with the bytes that are recorded.
-async fn is_beginning(file: &Arc<File>, length: u64, recorded: RunningCrc) -> Result<bool, Error> {
+/// Returns whether the beginning of the local file of `length` bytes has the CRC that is recorded.
+async fn has_crc(file: &Arc<File>, length: u64, recorded: RunningCrc) -> Result<bool, Error> {
     if recorded.len() > length {
         return Ok(false);
     }
     let found = local_crc(Arc::clone(file), 0, recorded.len(), |_| {}).await;
     let found = found.map_err(|error| Error::local("cannot read the local file", &error))?;
     Ok(found == Some(recorded.crc()))
+}
+
+/// Returns whether the local file begins with the `length` bytes that `upload` has stored.
+async fn has_stored_bytes(file: &Arc<File>, upload: &Upload, length: u64) -> Result<bool, Error> {
+    // Below that level, an upload cannot be read.
+    if length == 0 || !upload.client.masters.has_reached(Feature::UploadChanges.level()) {
+        return Ok(length == 0);
+    }
+    let reader = FileReader::of_upload(&upload.client, upload.ino).await;
+    let reader = reader
+        .map_err(|error| cannot_write(&upload.path, error))?
+        .without_disk_cache();
+    for offset in (0..length).step_by(COMPARED_BYTES as usize) {
+        let stored = reader.read_at(offset, COMPARED_BYTES.min(length - offset)).await?;
+        if read_packet(Arc::clone(file), offset, stored.len()).await?.bytes != stored {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }

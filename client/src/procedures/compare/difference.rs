@@ -6,9 +6,9 @@ use crate::Error;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Depth {
-    /// Files of equal length and modification time count as equal. Others are compared by checksum.
+    /// Files of equal length and modification time count as equal. Others are compared by their hashes.
     Times,
-    /// The masters know the checksums of most files, so that their bytes need not be fetched.
+    /// Files are compared by their hashes. If the hash of a file on the cluster is not known, its bytes are fetched once.
     #[default]
     Checksums,
     /// Every byte is fetched.

@@ -1,4 +1,6 @@
 //! Compares the content of a local file with that of one on the cluster.
+//!
+//! Invariant: a CRC only ever proves a difference. Two files count as equal if their hashes or their bytes are.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -9,10 +11,12 @@ use gabion_protocol::checksum::{RunningCrc, crc};
 use gabion_protocol::limits::PACKET_BYTES;
 
 use super::difference::{Depth, Difference};
+use super::hashes::Hashes;
+use crate::local::content_hash::{self, FileState};
 use crate::procedures::control::Meter;
 use crate::procedures::tree::listing::Node;
-use crate::procedures::tree::local;
-use crate::{Client, Entry, Error, FsPath, local_crc};
+use crate::procedures::tree::{local, lookup};
+use crate::{Client, Entry, Error, FsPath, Metadata};
 
 /// Two files to compare.
 pub(super) struct FileDiff {
@@ -23,13 +27,16 @@ pub(super) struct FileDiff {
     pub(super) here: Node,
     /// The file on the cluster as it was listed.
     pub(super) there: Node,
+    /// The file on the cluster with its recorded hash, if that could be read.
+    pub(super) stored: Option<Metadata>,
+    pub(super) hashes: Arc<Hashes>,
     pub(super) depth: Depth,
     pub(super) bar: Meter,
 }
 
 impl FileDiff {
-    /// Returns what differs, and whether bytes were fetched only because the masters do not know the checksum.
-    pub(super) async fn compare(self) -> Result<(Option<(Difference, String)>, bool), Error> {
+    /// Returns what differs, and whether bytes were fetched only because the hash is not known.
+    pub(super) async fn compare(mut self) -> Result<(Option<(Difference, String)>, bool), Error> {
         let (here, there) = (&self.here, &self.there);
         if (here.length == 0 || here.length != there.length) && self.has_false_size() {
             return Ok((self.compare_bytes(None).await?, false));
@@ -41,21 +48,35 @@ impl FileDiff {
         if self.depth == Depth::Times && here.has_time_of(there) {
             return Ok((None, false));
         }
-        let known = there.crc.filter(|_| self.depth != Depth::Bytes);
-        let Some(known) = known else {
-            return Ok((self.compare_bytes(Some(here.length)).await?, self.depth != Depth::Bytes));
-        };
-        let (cannot, bar) = (local::cannot("read", &self.local), self.bar);
+        if self.depth == Depth::Bytes {
+            return Ok((self.compare_bytes(Some(here.length)).await?, false));
+        }
+        if here.length == 0 {
+            return Ok((None, false));
+        }
+        let (cannot, bar) = (local::cannot("read", &self.local), std::mem::take(&mut self.bar));
         let file = Arc::new(File::open(&self.local).map_err(cannot)?);
-        let found = local_crc(file, 0, here.length, move |bytes| bar.advance(bytes)).await;
-        let Some(found) = found.map_err(cannot)? else {
+        let state = FileState::of(&file).map_err(cannot)?;
+        let found = content_hash::of_file(Arc::clone(&file), here.length, move |bytes| bar.advance(bytes)).await;
+        let Some((crc, hash)) = found.map_err(cannot)? else {
             let why = format!(
                 "the local file was truncated to less than {} bytes during the comparison",
                 here.length
             );
             return Ok((Some((Difference::Length, why)), false));
         };
-        Ok((differs(found, known), false))
+        if let Some(difference) = there.crc.and_then(|known| differs(crc, known)) {
+            return Ok((Some(difference), false));
+        }
+        if let Some(known) = self.stored.as_ref().and_then(|stored| self.hashes.of(stored)) {
+            let difference = (Difference::Checksum, "the hashes of the contents differ".to_owned());
+            return Ok(((known != hash).then_some(difference), false));
+        }
+        let difference = self.compare_bytes(Some(self.here.length)).await?;
+        if let Some(stored) = self.stored.filter(|_| difference.is_none() && state.holds_for(&file)) {
+            self.hashes.learn(stored.version(), hash);
+        }
+        Ok((difference, true))
     }
 
     fn has_false_size(&self) -> bool {
@@ -101,8 +122,13 @@ impl FileDiff {
 }
 
 /// Whether the file `local` has the same content as the file `remote`, whose entry is `entry`. The bytes are compared if
-/// the masters do not know the checksum.
-pub(crate) async fn is_same(client: &Client, (local, remote): (&Path, &FsPath), entry: &Entry) -> Result<bool, Error> {
+/// its hash is not known.
+pub(crate) async fn is_same(
+    client: &Client,
+    hashes: &Arc<Hashes>,
+    (local, remote): (&Path, &FsPath),
+    entry: &Entry,
+) -> Result<bool, Error> {
     let found = std::fs::metadata(local).map_err(|error| Error::file("read", local.display(), &error))?;
     let diff = FileDiff {
         client: client.clone(),
@@ -110,6 +136,8 @@ pub(crate) async fn is_same(client: &Client, (local, remote): (&Path, &FsPath), 
         remote: remote.clone(),
         here: Node::from(&found),
         there: entry.clone().into(),
+        stored: lookup::with_attribute(client, remote, content_hash::ATTRIBUTE).await?,
+        hashes: Arc::clone(hashes),
         depth: Depth::Checksums,
         bar: Meter::default(),
     };

@@ -4,9 +4,11 @@
 
 mod difference;
 pub(super) mod file_diff;
+pub(super) mod hashes;
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
@@ -16,13 +18,16 @@ use serde::Serialize;
 use super::Control;
 use super::tree::jobs::Jobs;
 use super::tree::listing::{Listing, Node, Selection, kind_name};
+use super::tree::lookup;
 use super::tree::names::LocalNames;
 use super::tree::place::remote_below;
 use crate::base::options::options;
+use crate::local::content_hash;
 use crate::{Client, EntryKind, Error, FsPath};
 pub(super) use difference::Verdict;
 pub use difference::{Depth, Difference};
 use file_diff::FileDiff;
+use hashes::Hashes;
 
 options! {
     /// How two trees are compared.
@@ -48,7 +53,7 @@ pub struct Counts {
     pub links: u64,
     /// Bytes of those files.
     pub bytes: u64,
-    /// Files whose bytes were fetched because the masters do not know their checksum.
+    /// Files whose bytes were fetched because their hash was not known.
     pub fetched: u64,
 }
 
@@ -119,7 +124,11 @@ pub async fn trees(
         here.notes.iter().for_each(|note| control.note(note));
         let mut pairs = pair_up(here.nodes, there.nodes);
         let mut comparison = Comparison::default();
-        let how = (options.depth, &Jobs::new(options.jobs));
+        let how = (
+            options.depth,
+            &Jobs::new(options.jobs),
+            &Hashes::load(client, local).await,
+        );
         (comparison.counts.fetched, comparison.took) = compare_files(
             client,
             (local, &LocalNames::default(), remote),
@@ -127,7 +136,7 @@ pub async fn trees(
             how,
             control,
         )
-        .await;
+        .await?;
         comparison
             .unlisted
             .extend(here.failures.into_iter().chain(there.failures));
@@ -238,9 +247,9 @@ pub(crate) async fn compare_files(
     client: &Client,
     (local, names, remote): (&Path, &LocalNames, &FsPath),
     pairs: &mut [Pair],
-    (depth, jobs): (Depth, &Jobs),
+    (depth, jobs, hashes): (Depth, &Jobs, &Arc<Hashes>),
     control: &Control,
-) -> (u64, Duration) {
+) -> Result<(u64, Duration), Error> {
     // A file in `/proc` has content although it seems empty. Only an exact copy ignores that.
     let needs_reading = |(here, there): &(&Node, &Node)| {
         depth != Depth::Times
@@ -252,6 +261,12 @@ pub(crate) async fn compare_files(
         .iter()
         .filter_map(|pair| pair.files().filter(needs_reading))
         .fold((0, 0), |(files, bytes), (_, remote)| (files + 1, bytes + remote.length));
+    let needs_hash = |(here, there): (&Node, &Node)| {
+        depth != Depth::Bytes && here.length == there.length && here.length > 0 && needs_reading(&(here, there))
+    };
+    let hashed = pairs.iter().filter(|pair| pair.files().is_some_and(needs_hash));
+    let hashed = Vec::from_iter(hashed.filter_map(|pair| remote_below(remote, &pair.name).ok()));
+    let stored = &lookup::all_with_attribute(client, hashed, content_hash::ATTRIBUTE).await?;
     let progress = control.phase(files, bytes);
     let both = pairs
         .iter()
@@ -263,10 +278,13 @@ pub(crate) async fn compare_files(
             async move {
                 let _place = jobs.begin(Some(there.length)).await;
                 let compared = async {
+                    let remote = remote_below(remote, name)?;
                     let diff = FileDiff {
                         client: client.clone(),
                         local: names.join(local, name)?,
-                        remote: remote_below(remote, name)?,
+                        stored: stored.get(&remote).cloned(),
+                        hashes: Arc::clone(hashes),
+                        remote,
                         here: here.clone(),
                         there: there.clone(),
                         depth,
@@ -288,7 +306,10 @@ pub(crate) async fn compare_files(
             difference
         });
     }
-    (fetched, progress.finish())
+    if depth == Depth::Checksums {
+        hashes.drop_unused();
+    }
+    Ok((fetched, progress.finish()))
 }
 
 #[cfg(test)]

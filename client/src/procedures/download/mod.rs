@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use super::Control;
+use super::compare::hashes::Hashes;
 use super::transfer::sources::Sources;
 use super::transfer::{Options, Transfer};
 use super::tree::listing::Listing;
@@ -60,7 +61,13 @@ pub async fn plan(
     }
     all.plan.notes.iter().for_each(|note| control.note(note));
     let remote_root = RemoteRoot::default();
-    Ok(Transfer::new(client, all.options, all.target, remote_root, all.plan))
+    let resumes = all.options.resume;
+    let planning = Transfer::new(client, all.options, all.target, remote_root, all.plan);
+    let transfer = control.until_cancelled(planning).await?;
+    Ok(match resumes {
+        true => transfer.with_hashes(Hashes::load(client, target).await),
+        false => transfer,
+    })
 }
 
 async fn add(client: &Client, all: &mut Sources, source: &Source) -> Result<(), Error> {

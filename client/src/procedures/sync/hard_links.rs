@@ -1,9 +1,12 @@
 //! Decides which names of the target must share an inode, so that they are linked exactly as in the source.
 //!
 //! The first name of an inode carries its content. Each later one is right if it leads to the same inode as the first name will.
+//! The cluster allows fewer names than local file systems do, so an inode that has more becomes several inodes there.
 
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
+
+use gabion_protocol::limits::HARD_LINKS_MAX;
 
 use super::Direction;
 use crate::procedures::compare::{Difference, Pair};
@@ -11,7 +14,7 @@ use crate::procedures::tree::details::InodeId;
 
 /// Tells each later name of an inode in the source its first name. Call this before the contents are compared.
 pub(super) fn find(pairs: &mut [Pair], direction: Direction) {
-    let mut first_names = HashMap::<InodeId, Box<str>>::new();
+    let mut first_names = HashMap::<InodeId, (Box<str>, usize)>::new();
     for Pair {
         name, local, remote, ..
     } in pairs
@@ -20,8 +23,11 @@ pub(super) fn find(pairs: &mut [Pair], direction: Direction) {
         let details = source.as_mut().and_then(|node| node.details.as_mut());
         if let Some(details) = details.filter(|details| details.has_other_names) {
             match first_names.entry(details.inode) {
-                Entry::Occupied(first) => details.first_name = Some(first.get().clone()),
-                Entry::Vacant(first) => _ = first.insert(name.as_str().into()),
+                Entry::Occupied(mut first) if direction == Direction::Down || first.get().1 < HARD_LINKS_MAX => {
+                    first.get_mut().1 += 1;
+                    details.first_name = Some(first.get().0.clone());
+                }
+                first => _ = first.insert_entry((name.as_str().into(), 1)),
             }
         }
     }

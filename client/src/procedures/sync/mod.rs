@@ -1,17 +1,18 @@
 //! Makes one directory like another, and transfers only what differs.
 //!
-//! Files are compared by length and checksum, because a modification time can be wrong, and different files often have
+//! Files are compared by length and hash, because a modification time can be wrong, and different files often have
 //! the same length. The contents of the source go directly into the target, which is created if necessary.
 
 mod empty_source;
 mod hard_links;
-mod modes;
+mod hidden;
 mod not_kept;
 
 use std::path::Path;
 use std::sync::Arc;
 
 use super::Control;
+use super::compare::hashes::Hashes;
 use super::compare::{self, Depth};
 use super::transfer::plan::{Plan, Policy};
 use super::transfer::{self, Transfer};
@@ -26,7 +27,6 @@ use super::tree::remote_root::RemoteRoot;
 use crate::base::options::options;
 use crate::local::blocking::on_disk_thread;
 use crate::{Client, Error, ErrorCode, FsPath};
-use gabion_protocol::permissions::OverFile;
 pub use not_kept::NotKept;
 
 options! {
@@ -163,10 +163,25 @@ async fn decide(
             help,
         ));
     }
+    let mut rights = Vec::new();
+    if direction == Direction::Down && options.delete {
+        rights.push(client.rights().await?.rights);
+    }
     let (mut here, there) = list(client, direction, local, remote, options).await?;
     here.local_names.extend(there.local_names);
     let (names, losses) = (LocalNames(Arc::new(here.local_names)), here.losses);
     let (mut here, mut there) = (here.listing, there.listing);
+    if !rights.is_empty() {
+        // A grant may have changed during the listing.
+        let (now, (root, _)) = tokio::try_join!(client.rights(), client.resolve(remote))?;
+        rights.push(now.rights);
+        for name in hidden::take((&root, &there), &mut here, &rights, options.selection.dereference) {
+            control.note(&format!(
+                "not removing {name}: your key cannot see whether it exists in the source"
+            ));
+            here.skipped.insert(name, "hidden from your key");
+        }
+    }
     let (in_source, in_target) = direction.in_order(&here, &there);
     let (source, target) = direction.in_order(Place::Local(local.to_owned()), Place::Cluster(named.clone()));
     let arguments = options.arguments.clone();
@@ -187,20 +202,17 @@ async fn decide(
         ));
     }
     let mut pairs = compare::pair_up(here.nodes, there.nodes);
-    let jobs = &Jobs::new(options.jobs);
+    let (jobs, hashes) = (&Jobs::new(options.jobs), Hashes::load(client, local).await);
     hard_links::find(&mut pairs, direction);
     compare::compare_files(
         client,
         (local, &names, remote),
         &mut pairs,
-        (options.depth, jobs),
+        (options.depth, jobs, &hashes),
         control,
     )
-    .await;
+    .await?;
     hard_links::settle(&mut pairs, direction);
-    if direction == Direction::Up && !options.archive {
-        modes::settle(client, (local, remote), &mut pairs, options.preserve).await;
-    }
     let (skipped, _) = direction.in_order(&here.skipped, &there.skipped);
     let special_files = skipped.values().filter(|why| **why == NO_FILE).count() as u64;
     here.skipped.append(&mut there.skipped);
@@ -227,18 +239,18 @@ async fn decide(
             .push("skipping all deletions, because some entries could not be listed or compared".to_owned());
     }
     plan.notes.iter().for_each(|note| control.note(note));
-    let how = transfer::Options::default().recursive(true).replace(true);
-    let over_file = if options.preserve || options.archive {
-        OverFile::Set
-    } else {
-        OverFile::SetUnlessAcl
-    };
+    let how = transfer::Options::default()
+        .recursive(true)
+        .replace(true)
+        .preserve(options.preserve || options.archive);
     let mut not_kept = match options.archive {
         true => NotKept::default(),
         false => NotKept::of(client, &plan, options.preserve).await,
     };
     not_kept.special_files += special_files;
-    let mut transfer = Transfer::new(client, how.jobs(options.jobs), target, remote_root, plan).over_file(over_file);
+    let mut transfer = Transfer::new(client, how.jobs(options.jobs), target, remote_root, plan)
+        .await?
+        .with_hashes(hashes);
     transfer.not_kept = not_kept;
     Ok(transfer)
 }

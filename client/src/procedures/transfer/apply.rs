@@ -86,8 +86,8 @@ pub(crate) fn change_local(root: &Path, path: &Path, step: &Step, replace: bool)
         // The user has named this symlink, so it is followed.
         Act::Make if path.shown() == root && path.is_dir() => Ok(()),
         Act::Special | Act::HardLink => exact::create_local(root, path, step),
-        Act::Make | Act::Link if step.node.details.is_some() => exact::create_local(root, path, step),
-        Act::Make => local::make_directory(path),
+        Act::Make => exact::create_local(root, path, step),
+        Act::Link if step.node.details.is_some() => exact::create_local(root, path, step),
         Act::Copy | Act::Link | Act::Touch => {
             if step.act == Act::Link {
                 local::make_link(path, step.node.target().unwrap_or_default(), replace)?;

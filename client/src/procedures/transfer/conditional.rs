@@ -108,9 +108,7 @@ fn needs_upgrade(error: &Error) -> bool {
 
 /// Returns whether `found` still has the content of `seen`. Of a directory or a symlink, only the kind and the target count.
 fn is_as_seen(found: &Node, seen: &Node) -> bool {
-    let has_same_bytes = match (found.crc, seen.crc) {
-        (Some(found), Some(seen)) => found == seen,
-        _ => found.modified_ms == seen.modified_ms,
-    };
+    let may_have_same_bytes = found.crc.zip(seen.crc).is_none_or(|(found, seen)| found == seen);
+    let has_same_bytes = may_have_same_bytes && found.modified_ms == seen.modified_ms;
     found.kind == seen.kind && (!found.is_file() || found.length == seen.length && has_same_bytes)
 }

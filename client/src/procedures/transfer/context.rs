@@ -1,12 +1,16 @@
 //! What all steps of one transfer share.
 
+use std::fmt::Display;
 use std::path::Path;
+use std::sync::Arc;
 
-use gabion_protocol::permissions::OverFile;
+use parking_lot::Mutex;
 
 use super::Options;
+use super::permissions::Cautions;
 use crate::Client;
 use crate::procedures::Control;
+use crate::procedures::compare::hashes::Hashes;
 use crate::procedures::tree::place::Place;
 use crate::procedures::tree::remote_root::RemoteRoot;
 
@@ -16,8 +20,9 @@ pub(super) struct Context {
     pub(super) client: Client,
     pub(super) control: Control,
     pub(super) options: Options,
-    /// Whether an upload sets the mode of a file that it replaces.
-    pub(super) over_file: OverFile,
+    /// The hashes of files on the cluster, if the transfer skips equal files.
+    pub(super) hashes: Option<Arc<Hashes>>,
+    pub(super) cautions: Mutex<Cautions>,
     /// The target that the user has named. Nothing is written through a symlink below it.
     pub(super) named: Place,
     /// Where the named target leads, if it is on the cluster.
@@ -25,6 +30,24 @@ pub(super) struct Context {
 }
 
 impl Context {
+    /// Notes for a warning if `target`, which has the mode `found`, has other permissions than the user may expect from its `source`.
+    pub(super) fn review(
+        &self,
+        (mode, has_foreign_acl): (u32, bool),
+        found: u32,
+        source: &dyn Display,
+        target: &dyn Display,
+    ) {
+        // A transfer that preserves permissions reports its own losses.
+        if !self.options.preserve {
+            let mut cautions = self.cautions.lock();
+            cautions.compare((mode, found), || target.to_string());
+            if has_foreign_acl {
+                cautions.add_foreign_acl(|| source.to_string());
+            }
+        }
+    }
+
     /// Returns the local path that the user has named as the target.
     pub(super) fn root(&self) -> &Path {
         match &self.named {

@@ -21,6 +21,7 @@ use super::restore::restore;
 use super::{Report, exact_time};
 use crate::connections::masters::verbatim;
 use crate::local::blocking::on_disk_thread;
+use crate::local::permissions::PRIVATE_FILE;
 use crate::local::pinned_path::PinnedPath;
 use crate::local::user_names::UserNames;
 use crate::procedures::Outcome;
@@ -28,13 +29,14 @@ use crate::procedures::tree::details::Details;
 use crate::procedures::tree::local;
 use crate::procedures::tree::metadata::Namespaces;
 use crate::procedures::tree::place::Place;
-use crate::{AttributeChange, AttributeFilter, ChangeOptions, Client, DirOptions, Error, FsPath, Ino, Precondition};
+use crate::{
+    AttributeChange, AttributeFilter, ChangeOptions, Client, DirOptions, Error, ErrorCode, FsPath, Ino, Precondition,
+};
 
 /// The number of entries on the cluster whose metadata is set at the same time.
 const AT_ONCE: usize = 64;
-/// The modes of entries that have yet to get their metadata.
+/// The mode of a directory that has yet to get its metadata.
 const PRIVATE_DIRECTORY: u32 = 0o700;
-const PRIVATE_FILE: u32 = 0o600;
 
 /// Creates the directory, special file or hard link of `step` at `path` on the cluster, in place of any file.
 pub(super) async fn create_remote(client: &Client, path: &FsPath, step: &Step) -> Result<(), Error> {
@@ -44,7 +46,15 @@ pub(super) async fn create_remote(client: &Client, path: &FsPath, step: &Step) -
             let root = path.as_str().strip_suffix(&step.name).unwrap_or_default();
             let first = FsPath::parse(&format!("{root}{first}"))?;
             let file = names.stat(&first, AttributeFilter::None).await?.entry.ino;
-            EditAction::HardLink { file }
+            return match replace_remote(client, path, step, EditAction::HardLink { file }).await {
+                // The file still has names that the transfer is about to remove or to link elsewhere.
+                Err(error) if error.code() == ErrorCode::LimitExceeded && step.node.is_file() => {
+                    let (mut private, sources) = (ChangeOptions::default(), [first]);
+                    (private.no_symlinks, private.attributes.mode) = (true, Some(PRIVATE_FILE));
+                    client.compose(&sources, path, private).await.map(drop)
+                }
+                linked => linked,
+            };
         }
         (None, Some(kind)) => EditAction::CreateSpecial {
             kind,
@@ -60,6 +70,11 @@ pub(super) async fn create_remote(client: &Client, path: &FsPath, step: &Step) -
                 .map(drop);
         }
     };
+    replace_remote(client, path, step, action).await
+}
+
+/// Carries out `action` at `path`, and removes the file that `step` has found there in the same command.
+async fn replace_remote(client: &Client, path: &FsPath, step: &Step, action: EditAction) -> Result<(), Error> {
     let actions = step.found.iter().map(|_| EditAction::Remove).chain([action]);
     let mutations = actions.map(|action| mutation(path, action, ChangeOptions::default(), None));
     client.mutate_all(mutations.collect()).await.map(drop)

@@ -1,9 +1,13 @@
 //! Fetches one file, verifies it, and only then gives it its name.
 
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+
+use gabion_protocol::permissions::NewEntry;
 
 use super::context::Context;
 use super::destination::Destination;
+use super::permissions;
 use crate::local::pinned_path::PinnedPath;
 use crate::procedures::compare::file_diff::is_same;
 use crate::procedures::control::Meter;
@@ -15,9 +19,14 @@ use crate::{DownloadOptions, Entry, Error, ErrorCode, FsPath, ResumedDownload};
 ///
 /// # Errors
 /// [`Error`] if the file cannot be fetched or written, if the target is taken, or if the user has stopped the command.
-pub(super) async fn fetch(context: &Context, source: &FsPath, named: &Path, bar: Meter) -> Result<(Entry, u64), Error> {
+pub(super) async fn fetch(
+    context: &Context,
+    (source, has_foreign_acl): (&FsPath, bool),
+    named: &Path,
+    bar: Meter,
+) -> Result<(Entry, u64), Error> {
     let options = &context.options;
-    let how = DownloadOptions::default().replace(options.replace).sync(options.sync);
+    let mut how = DownloadOptions::default().replace(options.replace).sync(options.sync);
     // Symlinks are followed only at the target that the user has named.
     let destination = match named == context.root() {
         true => Destination::of(named)?,
@@ -51,8 +60,12 @@ pub(super) async fn fetch(context: &Context, source: &FsPath, named: &Path, bar:
     }
     let reader = context.client.open(source).await?;
     let entry = reader.entry().clone();
-    if options.resume && found.is_some_and(|found| found.is_file() && found.len() == entry.length) {
-        let compared = is_same(&context.client, (target.shown(), source), &entry);
+    let replaced = found.filter(std::fs::Metadata::is_file);
+    if let Some(hashes) = &context.hashes
+        && options.resume
+        && replaced.as_ref().is_some_and(|found| found.len() == entry.length)
+    {
+        let compared = is_same(&context.client, hashes, (target.shown(), source), &entry);
         if context.control.until_cancelled(compared).await? {
             ResumedDownload::forget(&target);
             bar.reach(entry.length);
@@ -62,6 +75,9 @@ pub(super) async fn fetch(context: &Context, source: &FsPath, named: &Path, bar:
     if is_taken && !how.replace {
         return Err(local::exists(named));
     }
+    // The system applies the umask or a default ACL.
+    let asked = permissions::for_copy((entry.mode, has_foreign_acl), NewEntry::File, options.preserve, 0);
+    (how.mode, how.preserves) = (Some(asked.mode), options.preserve);
     let progress = move |done| bar.reach(done);
     let fetched = async {
         if !options.resume {
@@ -78,6 +94,14 @@ pub(super) async fn fetch(context: &Context, source: &FsPath, named: &Path, bar:
     };
     let kept = context.control.until_cancelled(fetched).await?;
     local::set_modified(&target, entry.modified_ms);
+    let kept_mode = replaced.map_or(0, |replaced| replaced.mode());
+    context.review((entry.mode, has_foreign_acl), kept_mode, source, &named.display());
+    if let Some(hashes) = &context.hashes {
+        tokio::select! {
+            _ = hashes.learn_from_copy(&context.client, (source, &entry), &target) => {}
+            () = context.control.cancelled() => {}
+        }
+    }
     Ok((entry, kept))
 }
 

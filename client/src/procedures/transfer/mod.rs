@@ -8,10 +8,12 @@ mod changed;
 pub(super) mod conditional;
 mod context;
 mod destination;
+mod directories;
 mod exact;
 pub(super) mod exact_time;
 pub(super) mod fetch;
 mod options;
+mod permissions;
 pub(super) mod plan;
 pub(super) mod preserve;
 mod read_only;
@@ -21,8 +23,9 @@ mod send;
 pub(super) mod sources;
 pub(super) mod targets;
 
-use gabion_protocol::permissions::OverFile;
+use std::sync::Arc;
 
+use super::compare::hashes::Hashes;
 use super::sync::NotKept;
 use super::tree::remote_root::RemoteRoot;
 use super::{Control, Outcome, Place};
@@ -43,29 +46,35 @@ pub struct Transfer {
 
 impl Transfer {
     /// Prepares to apply `plan` to the target `named`, which leads to `remote_root`.
-    pub(super) fn new(client: &Client, options: Options, named: Place, remote_root: RemoteRoot, plan: Plan) -> Self {
+    pub(super) async fn new(
+        client: &Client,
+        options: Options,
+        named: Place,
+        remote_root: RemoteRoot,
+        mut plan: Plan,
+    ) -> Result<Self, Error> {
+        if matches!(named, Place::Local(_)) {
+            Box::pin(permissions::find_foreign_acls(client, &mut plan)).await?;
+        }
         let context = Context {
             client: remote_root.writer(client),
             control: Control::new(),
-            over_file: if options.preserve {
-                OverFile::Set
-            } else {
-                OverFile::Keep
-            },
+            hashes: None,
+            cautions: std::mem::take(&mut plan.cautions).into(),
             options,
             named,
             remote_root,
         };
-        Self {
+        Ok(Self {
             context,
             plan,
             not_kept: NotKept::default(),
-        }
+        })
     }
 
-    /// Decides whether an upload sets the mode of a file that it replaces.
-    pub(super) fn over_file(mut self, over_file: OverFile) -> Self {
-        self.context.over_file = over_file;
+    /// Makes the transfer use and extend these `hashes`.
+    pub(super) fn with_hashes(mut self, hashes: Arc<Hashes>) -> Self {
+        self.context.hashes = Some(hashes);
         self
     }
 

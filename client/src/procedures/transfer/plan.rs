@@ -11,6 +11,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::permissions::Cautions;
 use crate::procedures::compare::Verdict;
 use crate::procedures::tree::listing::Node;
 use crate::procedures::tree::names::LocalNames;
@@ -213,6 +214,7 @@ pub(crate) struct Plan {
     pub(crate) losses: Vec<String>,
     /// Notes for the user.
     pub(crate) notes: Vec<String>,
+    pub(super) cautions: Cautions,
     decided: BTreeMap<String, Decision>,
 }
 
@@ -312,7 +314,7 @@ impl Plan {
     }
 
     /// Adds an entry with the same content on both sides.
-    fn keep(&mut self, policy: &Policy, name: String, source: Node, target: Node) {
+    fn keep(&mut self, policy: &Policy, name: String, mut source: Node, target: Node) {
         self.equal += u64::from(!source.is_directory());
         if let Some((wanted, found)) = source.details.as_ref().zip(target.details.as_ref()) {
             let steps = match found.matches(wanted, !policy.is_for_cluster()) {
@@ -321,6 +323,13 @@ impl Plan {
                 true => return,
             };
             return steps.push(policy.step(Act::Touch, name, source, Some(target), "attributes"));
+        }
+        if !policy.preserves && !policy.touches_all {
+            if source.target().is_none() {
+                self.cautions
+                    .compare((source.mode, target.mode), || label(&policy.roots.target, &name));
+            }
+            source.mode = target.mode;
         }
         let touched = Node {
             modified_ms: source.modified_ms.or(target.modified_ms),
@@ -388,9 +397,7 @@ mod tests {
             length: 9,
             modified_ms: Some(0),
             mode: 0o644,
-            crc: None,
-            is_pipe: false,
-            details: None,
+            ..Node::of(File)
         }
     }
 
@@ -507,7 +514,7 @@ mod tests {
     }
 
     #[test]
-    fn times_and_bits_follow_the_source() {
+    fn times_follow_the_source_and_modes_stay() {
         let touched = |is_down: bool, source: &Node, target: &Node| {
             let mut plan = Plan::default();
             let both = (Some(source.clone()), Some(target.clone()));
@@ -522,7 +529,9 @@ mod tests {
         assert_eq!(touched(true, &there, &here), Some((0o644, Some(5))));
         there.modified_ms = Some(0);
         there.mode = 0o600;
-        assert_eq!(touched(false, &here, &there), Some((0o644, Some(0))));
+        assert_eq!(touched(false, &here, &there), None);
         assert_eq!(touched(true, &there, &here), None);
+        there.modified_ms = Some(5);
+        assert_eq!(touched(false, &here, &there), Some((0o600, Some(0))));
     }
 }

@@ -9,7 +9,7 @@
 use std::path::{Path, PathBuf};
 
 use futures_util::StreamExt as _;
-use gabion_protocol::permissions::ACL_ATTRIBUTES;
+use gabion_protocol::permissions::{ACCESS_BITS, ACL_ATTRIBUTES, SETGID, SETUID};
 
 use super::conditional::Current;
 use super::context::Context;
@@ -166,6 +166,19 @@ async fn store(
         ));
         here.attributes.extended.retain(|(name, _)| !is_acl(name));
     }
+    // A file that stays must not run with the rights of its next owner before it has the mode of its source.
+    let has_other_owner =
+        (&here.attributes.owner, &here.attributes.group) != (&there.attributes.owner, &there.attributes.group);
+    let loses_privileges = has_other_owner && current.entry.is_file() && there.mode & (SETUID | SETGID) != 0;
+    if loses_privileges {
+        let mode = Some(there.mode & ACCESS_BITS);
+        current
+            .update(AttributeUpdate {
+                mode,
+                ..AttributeUpdate::default()
+            })
+            .await?;
+    }
     // One at a time, so that an attribute that the cluster refuses does not keep the others from being stored.
     for change in attribute_changes(here.attributes_beside(&there.attributes), &there.attributes) {
         let what = match &change {
@@ -186,7 +199,7 @@ async fn store(
         }
     }
     let update = AttributeUpdate {
-        mode: (!here.is_link && here.mode != there.mode).then_some(here.mode),
+        mode: (!here.is_link && (here.mode != there.mode || loses_privileges)).then_some(here.mode),
         modified_ms: (here.modified != there.modified).then(|| exact_time::millis(here.modified)),
         changes: Vec::new(),
     };

@@ -1,11 +1,11 @@
 //! Gives a local entry the mode, owner, group, ACLs, time and extended attributes that it has on the cluster.
 //!
-//! Invariants: a set-user-id bit is restored only together with the owner. A file that cannot get its ACL gets a mode that allows
-//! nobody more.
+//! Invariants: a set-user-id bit is restored only together with the owner. A file that cannot get its group or its ACL gets a
+//! mode that allows nobody more.
 
 use std::os::unix::fs::MetadataExt as _;
 
-use gabion_protocol::permissions::{LINUX_ACCESS_ACL, LINUX_DEFAULT_ACL, Permissions};
+use gabion_protocol::permissions::{Intent, LINUX_ACCESS_ACL, LINUX_DEFAULT_ACL, Lost, NewEntry, Permissions, decide};
 use rustix::fs::{AtFlags, CWD, Gid, Mode, Uid, XattrFlags, chownat};
 
 use crate::Attributes;
@@ -41,18 +41,29 @@ pub(super) fn restore(
         ));
         return;
     }
-    let is_owned = set_owner(path, &found, &wanted.attributes, people, losses);
+    let mut lost = set_owner(path, &found, &wanted.attributes, people, losses);
     // A change of the owner removes a file's capabilities, so the attributes come after it.
     set_attributes(path, &found, &wanted.attributes, namespaces, losses);
     if !wanted.is_link {
-        let refused = if is_owned { 0 } else { SET_ID_BITS };
-        restore_access(
-            path,
-            found.is_dir(),
-            &Permissions::with_attributes(wanted.mode & BITS & !refused, &wanted.attributes),
-            people,
-            losses,
-        );
+        let source = Permissions::with_attributes(wanted.mode & BITS, &wanted.attributes);
+        if source.windows_acl.is_some() && acls::foreign(path).is_none() {
+            lost.foreign_acl = true;
+            losses.push(format!(
+                "cannot preserve the Windows ACL of {shown}, so only its owner has access"
+            ));
+        }
+        let kind = if found.is_dir() {
+            NewEntry::Directory
+        } else {
+            NewEntry::File
+        };
+        let kept = decide(Intent::Preserve(&source, lost), kind);
+        if lost == Lost::default() && kept.mode() != source.mode() {
+            losses.push(format!(
+                "cannot preserve the setuid or setgid bit of {shown}: its source has no owner or group"
+            ));
+        }
+        restore_access(path, found.is_dir(), &kept, people, losses);
     }
     local::set_modified_exactly(path, wanted.modified);
 }
@@ -114,16 +125,16 @@ fn restore_access(
     }
 }
 
-/// Sets owner and group of a local file, if the cluster knows them. Returns whether the file has the right ones.
+/// Sets owner and group of a local file, if the cluster knows them. Returns which of them it has not got.
 fn set_owner(
     path: &PinnedPath,
     found: &std::fs::Metadata,
     wanted: &Attributes,
     people: &UserNames,
     losses: &mut Vec<String>,
-) -> bool {
+) -> Lost {
     let shown = path.display();
-    let mut is_owned = true;
+    let mut lost = Lost::default();
     // One after the other: a user who may not give a file away can often still choose among their own groups.
     for (what, is_group, name, names, present) in [
         ("group", true, &wanted.group, &people.groups, found.gid()),
@@ -141,10 +152,10 @@ fn set_owner(
         };
         if let Err(why) = set {
             losses.push(format!("cannot preserve the {what} {name} of {shown}: {why}"));
-            is_owned = false;
+            (lost.owner, lost.group) = (lost.owner || !is_group, lost.group || is_group);
         }
     }
-    is_owned
+    lost
 }
 
 #[cfg(test)]
@@ -178,7 +189,7 @@ mod tests {
         assert_eq!(found.mode() & BITS, 0o755, "no set-user-id bit for another owner");
         assert_eq!((found.mtime(), found.mtime_nsec()), (1, 500_000_001));
         assert_eq!(losses.len(), 1, "{losses:?}");
-        // An owner that was never recorded is not reported as lost.
+        // A file without an owner must not run with the rights of whoever downloads it.
         let mut losses = Vec::new();
         restore(
             &PinnedPath::named(file.path()),
@@ -186,8 +197,8 @@ mod tests {
             (&people, Namespaces::User),
             &mut losses,
         );
-        assert_eq!(file.path().metadata().unwrap().mode() & BITS, 0o4700);
-        assert!(losses.is_empty(), "{losses:?}");
+        assert_eq!(file.path().metadata().unwrap().mode() & BITS, 0o700);
+        assert!(matches!(&losses[..], [loss] if loss.contains("setuid")), "{losses:?}");
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Carries out a plan: changes names, moves files in parallel, and counts what has failed.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,11 +13,10 @@ use super::context::Context;
 use super::plan::{Act, Plan, Step};
 use super::preserve;
 use super::read_only::Unlocked;
-use super::{exact, fetch, send};
+use super::{directories, exact, fetch, send};
 use crate::local::blocking::on_disk_thread;
 use crate::procedures::Outcome;
 use crate::procedures::control::{Meter, Phase};
-use crate::procedures::tree::details::InodeId;
 use crate::procedures::tree::jobs::Jobs;
 use crate::procedures::tree::listing::Node;
 use crate::procedures::tree::place::{Place, Route};
@@ -92,6 +91,9 @@ pub(super) async fn run(context: &Arc<Context>, mut plan: Plan) -> Result<Report
     };
     runner.report.outcome.succeeded = plan.equal;
     runner.report.outcome.failures = std::mem::take(&mut plan.failures);
+    if let (Place::Cluster(_), Some(hashes)) = (&context.named, &context.hashes) {
+        hashes.publish(&context.client, &context.control).await;
+    }
     let unlocked = Unlocked::for_plan(context.root(), &plan, &context.control);
     let mut removed = runner.change(&plan, Act::Clear).await;
     runner.report.directories = runner.change(&plan, Act::Make).await;
@@ -110,6 +112,7 @@ pub(super) async fn run(context: &Arc<Context>, mut plan: Plan) -> Result<Report
         context.control.note("skipped all deletions because of earlier errors");
     }
     runner.report.removed = removed;
+    context.cautions.lock().warn(&context.control);
     drop(unlocked);
     // Metadata comes last, because every change in a directory moves its time, and its mode may forbid changes.
     if plan.is_exact() && !runner.report.outcome.is_hopeless() {
@@ -132,6 +135,28 @@ pub(super) async fn run(context: &Arc<Context>, mut plan: Plan) -> Result<Report
 impl Runner<'_> {
     /// Carries out the steps of one kind that move no bytes, on the cluster concurrently. Returns how many were done.
     async fn change(&mut self, plan: &Plan, act: Act) -> u64 {
+        let mut steps: Vec<_> = plan.of(act).collect();
+        if matches!(act, Act::Clear | Act::Remove) {
+            // Locally, the entries of a directory are removed before it.
+            steps.reverse();
+        }
+        // A directory must exist before those in it. Otherwise they would create it, and not with the mode of its source.
+        let mut levels = BTreeMap::<usize, Vec<&Step>>::new();
+        for step in steps {
+            let depth = match (act == Act::Make).then(|| step.places().map(|route| route.target)) {
+                Some(Ok(Place::Cluster(path))) => path.names().count(),
+                _ => 0,
+            };
+            levels.entry(depth).or_default().push(step);
+        }
+        let mut done = 0;
+        for steps in levels.into_values() {
+            done += self.change_concurrently(steps).await;
+        }
+        done
+    }
+
+    async fn change_concurrently(&mut self, steps: Vec<&Step>) -> u64 {
         if self.report.outcome.is_hopeless() {
             return 0;
         }
@@ -140,11 +165,6 @@ impl Runner<'_> {
             Place::Cluster(_) => NAMES_AT_ONCE,
         };
         let context = self.context;
-        let mut steps: Vec<_> = plan.of(act).collect();
-        if matches!(act, Act::Clear | Act::Remove) {
-            // Locally, the entries of a directory are removed before it.
-            steps.reverse();
-        }
         let mut running = futures_util::stream::iter(steps)
             .map(|step| async move { (step, change(context, step).await) })
             .buffer_unordered(at_once)
@@ -215,6 +235,9 @@ impl Runner<'_> {
 
 async fn change(context: &Context, step: &Step) -> Result<(), Error> {
     context.control.check()?;
+    if step.act == Act::Make && step.node.details.is_none() {
+        return Box::pin(directories::create(context, step)).await;
+    }
     let (replace, parents) = (context.options.replace, context.options.parents);
     match step.places()?.target {
         Place::Local(path) => {
@@ -227,8 +250,7 @@ async fn change(context: &Context, step: &Step) -> Result<(), Error> {
                 parents,
                 modified_ms: None,
             };
-            // A tree brings its directories with it. Any other target directory is created only if its parent exists.
-            let (path, parents) = (context.remote_root.locate(&path)?, parents || context.options.recursive);
+            let path = context.remote_root.locate(&path)?;
             change_remote(&context.client, &path, step, parents, links).await
         }
     }
@@ -254,15 +276,14 @@ async fn transfer(
         return Err(Error::refused(ErrorCode::NotDirectory, message, help));
     }
     let bar = progress.file(remote.as_str(), step.bytes().unwrap_or_default());
-    let listed = step.node.details.as_ref().map(|details| details.inode);
-    let task = tokio::spawn(copy(Arc::clone(context), (local, listed), remote, bar));
+    let task = tokio::spawn(copy(Arc::clone(context), step.node.clone(), (local, remote), bar));
     task.await.map_err(Error::defect)?
 }
 
 async fn copy(
     context: Arc<Context>,
-    (local, listed): (PathBuf, Option<InodeId>),
-    remote: FsPath,
+    source: Node,
+    (local, remote): (PathBuf, FsPath),
     bar: Meter,
 ) -> Result<TransferredFile, Error> {
     let is_upload = matches!(context.named, Place::Cluster(_));
@@ -270,13 +291,13 @@ async fn copy(
         true => {
             Box::pin(send::send(
                 &context,
-                (&local, listed),
+                (&local, source.details.map(|details| details.inode)),
                 &context.remote_root.locate(&remote)?,
                 bar,
             ))
             .await?
         }
-        false => Box::pin(fetch::fetch(&context, &remote, &local, bar)).await?,
+        false => Box::pin(fetch::fetch(&context, (&remote, source.has_foreign_acl), &local, bar)).await?,
     };
     let degraded_replicas = match entry.degraded && is_upload {
         true => send::count_replicas(&context, &remote, &entry).await,

@@ -3,14 +3,17 @@
 use std::fs::{File, Metadata};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::apply::with_advice;
-use super::changed;
 use super::context::Context;
+use super::{changed, permissions};
+use crate::data::write::{LocalSource, resume_file, upload_file};
 use crate::local::acls;
 use crate::local::blocking::on_disk_thread;
 use crate::procedures::compare::file_diff::is_same;
+use crate::procedures::compare::hashes::Hashes;
 use crate::procedures::control::Meter;
 use crate::procedures::tree::details::InodeId;
 use crate::procedures::tree::local;
@@ -18,8 +21,6 @@ use crate::procedures::tree::lookup::find_or_nothing;
 use crate::{CreateOptions, Entry, Error, ErrorCode, FsPath};
 use gabion_protocol::permissions::{NewEntry, NewMode};
 
-/// Permission bits of a file that comes from a pipe.
-const FILE_MODE: u32 = 0o644;
 /// Longest wait for aborting an upload; its lease ends it anyway.
 const ABORT_WAIT: Duration = Duration::from_secs(2);
 /// Longest wait for counting replicas for the summary.
@@ -43,12 +44,11 @@ pub(super) async fn send(
         chunk_bytes: options.chunk_bytes,
         replace: options.replace || options.precondition.is_some(),
         parents: options.parents,
-        mode: FILE_MODE,
         ..CreateOptions::default()
     };
     let (path, from_stdin) = (source.to_owned(), options.is_stdin(source));
     // On a thread that may block, because a disk that does not answer must not delay the other uploads.
-    let (has_false_size, mode, file, before) = on_disk_thread(move || {
+    let (has_false_size, access, file, before) = on_disk_thread(move || {
         let require_listed = |found: Option<&Metadata>| match listed == found.map(|found| (found.dev(), found.ino())) {
             true => Ok(()),
             false => Err(Error::refused(
@@ -65,10 +65,54 @@ pub(super) async fn send(
         require_listed(listed.and(before.as_ref()))?;
         let is_false = |found: &Metadata| found.is_file() && local::has_false_size(&file, found);
         let regular = before.as_ref().filter(|found| found.is_file());
-        let mode = regular.map_or(FILE_MODE, |found| acls::narrowed_mode(&file, local::mode_of(found)));
-        Ok((before.as_ref().is_some_and(is_false), mode, file, before))
+        let access = |found| {
+            (
+                acls::narrowed_mode(&file, local::mode_of(found)),
+                acls::foreign(&path).is_some(),
+            )
+        };
+        let access = regular.map(access);
+        Ok((before.as_ref().is_some_and(is_false), access, file, before))
     })
     .await?;
+    let umask = client.state.config.umask;
+    let asked = match access {
+        Some(access) => permissions::for_copy(access, NewEntry::File, options.preserve, umask),
+        None => NewMode::create(NewEntry::File, umask),
+    };
+    create.mode = client.mode_number(asked).await?;
+    let opened = Opened {
+        file,
+        before,
+        has_false_size,
+    };
+    let (entry, kept) = store(context, (source, target), create, opened, bar).await?;
+    if let Some(access) = access {
+        context.review(access, entry.mode, &source.display(), target);
+    }
+    Ok((entry, kept))
+}
+
+/// A source that is open for reading.
+struct Opened {
+    file: File,
+    /// Its metadata before the upload. Standard input has none.
+    before: Option<Metadata>,
+    has_false_size: bool,
+}
+
+async fn store(
+    context: &Context,
+    (source, target): (&Path, &FsPath),
+    mut create: CreateOptions,
+    Opened {
+        file,
+        before,
+        has_false_size,
+    }: Opened,
+    bar: Meter,
+) -> Result<(Entry, u64), Error> {
+    let (client, options) = (&context.client, &context.options);
     let Some(before) = before.filter(Metadata::is_file) else {
         if options.resume {
             return Err(Error::usage(
@@ -82,15 +126,6 @@ pub(super) async fn send(
         return Ok((send_stream(context, (source, target), create, file, &bar).await?, 0));
     };
     let length = before.len();
-    create.mode = mode;
-    if client.supports_permissions().await? {
-        let over_file = context.over_file;
-        create.mode = NewMode {
-            over_file,
-            ..NewMode::decode(mode, NewEntry::File)
-        }
-        .encode();
-    }
     create.modified_ms = local::modified_ms(&before);
     if has_false_size {
         return Ok((send_stream(context, (source, target), create, file, &bar).await?, 0));
@@ -110,12 +145,17 @@ pub(super) async fn send(
         bar.reach(length);
         return Ok((entry, length));
     }
-    let progress = move |done| bar.reach(done);
+    let progress = Box::new(move |done| bar.reach(done));
+    let local = LocalSource {
+        file,
+        length,
+        records_hash: true,
+    };
     let sent = async {
         if !options.resume {
-            return Ok((client.upload_file(target, create, file, length, progress).await?, 0));
+            return Ok((upload_file(&client.state, target, create, local, progress).await?, 0));
         }
-        let (entry, resumed) = client.resume_upload(target, create, file, length, progress).await?;
+        let (entry, resumed) = resume_file(&client.state, target, create, local, progress).await?;
         if resumed.source_changed {
             context.control.note(&format!(
                 "{} has changed since the earlier upload was interrupted, so it was uploaded again from the beginning",
@@ -145,8 +185,11 @@ async fn stored_before(context: &Context, source: &Path, target: &FsPath, length
     let Some(entry) = there.filter(|entry| entry.is_file() && entry.length == length) else {
         return Ok(None);
     };
-    let compared = is_same(&context.client, (source, target), &entry);
-    Ok(context.control.until_cancelled(compared).await?.then_some(entry))
+    let hashes = Arc::<Hashes>::default();
+    let compared = is_same(&context.client, &hashes, (source, target), &entry);
+    let is_stored = context.control.until_cancelled(compared).await?;
+    hashes.publish(&context.client, &context.control).await;
+    Ok(is_stored.then_some(entry))
 }
 
 /// Stores what a pipe or file returns when it is read once, under a precondition if there is one.

@@ -2,6 +2,7 @@
 //! name.
 
 use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
+use gabion_protocol::permissions::ACCESS_BITS;
 
 use super::Options;
 use super::plan::{Plan, Policy, label};
@@ -51,7 +52,10 @@ impl Sources {
         }
         if is_directory.is_none() && must_be_directory {
             let policy = Policy::new(target.clone(), target.clone());
-            let directory = Some(Node::of(EntryKind::Directory));
+            let directory = Some(Node {
+                mode: ACCESS_BITS,
+                ..Node::of(EntryKind::Directory)
+            });
             sources.plan.add(&policy, String::new(), (directory, None), Ok(None));
         }
         Ok(sources)
@@ -95,6 +99,12 @@ impl Sources {
             Some(name) if self.into => self.target.join(name)?,
             _ => self.target.clone(),
         };
+        // A new directory that takes the contents of a source must not be more open than that source.
+        if let Some(root) = listing.nodes.get("").filter(|_| !is_file && target == self.target)
+            && let Some(first) = self.plan.steps.first_mut().filter(|first| first.roots.source == target)
+        {
+            first.node.mode &= root.mode;
+        }
         let policy = Policy {
             preserves: self.options.preserve,
             ..Policy::new(source, target)

@@ -1,12 +1,15 @@
 //! Lists trees of this machine.
 
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
+use gabion_protocol::permissions::STICKY;
 use walkdir::{DirEntry, WalkDir};
 
 use super::listing::{Listing, Node, Selection};
 use super::local;
+use crate::local::acls;
 use crate::local::blocking::on_disk_thread;
 use crate::{EntryKind, Error, ErrorCode};
 
@@ -34,7 +37,7 @@ impl Listing {
             ));
         }
         // The root itself may be a symlink, because the user named it.
-        let mut listing = Self::single(Node::from(&found));
+        let mut listing = Self::single(narrowed(root, &found));
         let mut walk = WalkDir::new(root)
             .min_depth(1)
             .follow_links(what.dereference)
@@ -92,13 +95,24 @@ fn node(entry: &DirEntry) -> Result<Option<Node>, Error> {
         return Ok(None);
     }
     let found = entry.metadata().map_err(|error| failure(entry.path(), &error))?;
-    let mut node = Node::from(&found);
-    if kind.is_symlink() {
-        let target = local::link_target(entry.path())?;
-        node.length = target.len() as u64;
-        node.kind = EntryKind::Link { target };
+    if !kind.is_symlink() {
+        return Ok(Some(narrowed(entry.path(), &found)));
     }
-    Ok(Some(node))
+    let target = local::link_target(entry.path())?;
+    Ok(Some(Node {
+        length: target.len() as u64,
+        kind: EntryKind::Link { target },
+        ..Node::from(&found)
+    }))
+}
+
+/// Describes the file or directory that was `found` at `path`.
+fn narrowed(path: &Path, found: &std::fs::Metadata) -> Node {
+    let sticky = if found.is_dir() { found.mode() & STICKY } else { 0 };
+    Node {
+        mode: acls::narrowed_mode_at(path, local::mode_of(found) | sticky),
+        ..Node::from(found)
+    }
 }
 
 #[cfg(test)]

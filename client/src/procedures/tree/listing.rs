@@ -25,7 +25,10 @@ pub(crate) struct Node {
     pub(crate) length: u64,
     /// Milliseconds since 1970, if they are known.
     pub(crate) modified_ms: Option<i64>,
+    /// The permission bits, narrowed so that they allow nobody more than a POSIX ACL does.
     pub(crate) mode: u32,
+    /// Whether it is known to have an ACL of Windows, which may deny what the mode allows.
+    pub(crate) has_foreign_acl: bool,
     /// The CRC of a file, if it is known without reading it.
     pub(crate) crc: Option<u32>,
     /// Whether it is a pipe: its length is not known, and it can be read only once.
@@ -87,6 +90,11 @@ impl Node {
         }
     }
 
+    /// Whether this may be a directory that the key can only pass through. The masters hide the real mode and size of such a directory.
+    pub(crate) fn may_be_bare(&self) -> bool {
+        self.is_directory() && (self.mode, self.length) == (0o555, 0)
+    }
+
     /// Returns an entry of which only the kind is known.
     pub(crate) fn of(kind: EntryKind) -> Self {
         Self {
@@ -94,6 +102,7 @@ impl Node {
             length: 0,
             modified_ms: None,
             mode: 0,
+            has_foreign_acl: false,
             crc: None,
             is_pipe: false,
             details: None,

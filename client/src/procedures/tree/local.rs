@@ -5,7 +5,7 @@
 
 use std::fs::File;
 use std::io::{self, Read as _};
-use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -63,10 +63,10 @@ pub(crate) fn reserved(path: &impl std::fmt::Display) -> Error {
     )
 }
 
-/// Creates the directory `path`, or uses an existing one. A symlink is an error: what is fetched through it would end
+/// Creates the directory `path` with what the umask leaves of `mode`, or uses an existing one. A symlink is an error: what is fetched through it would end
 /// up outside of the target.
-pub(crate) fn make_directory(path: &PinnedPath) -> Result<(), Error> {
-    match std::fs::create_dir(path) {
+pub(crate) fn make_directory(path: &PinnedPath, mode: u32) -> Result<(), Error> {
+    match std::fs::DirBuilder::new().mode(mode).create(path) {
         Ok(()) => Ok(()),
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => path.require_directory(),
         Err(error) => Err(Error::file("create the directory", path.display(), &error)),
@@ -248,10 +248,10 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let link = PinnedPath::named(&directory.path().join("link"));
         std::os::unix::fs::symlink("/tmp", &link).unwrap();
-        assert_eq!(make_directory(&link).unwrap_err().exit_code(), 4);
+        assert_eq!(make_directory(&link, 0o777).unwrap_err().exit_code(), 4);
         let plain = PinnedPath::named(&directory.path().join("plain"));
-        make_directory(&plain).unwrap();
-        make_directory(&plain).unwrap();
+        make_directory(&plain, 0o777).unwrap();
+        make_directory(&plain, 0o777).unwrap();
     }
 
     #[test]
@@ -259,7 +259,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let outside = tempfile::tempdir().unwrap();
         let at = |name: &str| PinnedPath::named(&root.path().join(name));
-        make_directory(&at("d")).unwrap();
+        make_directory(&at("d"), 0o777).unwrap();
         make_link(&at("d/l"), outside.path().to_str().unwrap(), false).unwrap();
         PinnedPath::below(root.path(), &at("d/f")).unwrap();
         // At the end it is replaced, not followed.
@@ -283,7 +283,7 @@ mod tests {
         std::fs::write(at("f"), "1").unwrap();
         make_link(&at("f"), "nowhere", true).unwrap();
         assert_eq!(link_target(&at("f")).unwrap(), "nowhere");
-        make_directory(&at("d")).unwrap();
+        make_directory(&at("d"), 0o777).unwrap();
         assert_eq!(make_link(&at("d"), "x", true).unwrap_err().exit_code(), 4);
         assert_eq!(
             std::fs::read_dir(root.path()).unwrap().count(),

@@ -3,7 +3,9 @@
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use gabion_protocol::permissions::{ACL_ATTRIBUTES, LINUX_ACCESS_ACL, LINUX_DEFAULT_ACL, Permissions};
+use gabion_protocol::permissions::{
+    ACL_ATTRIBUTES, Intent, LINUX_ACCESS_ACL, LINUX_DEFAULT_ACL, Lost, NewEntry, Permissions, WINDOWS_ACL, decide,
+};
 use rustix::io::Errno;
 
 use crate::local::acls;
@@ -80,7 +82,9 @@ impl FileMetadata {
             names => names.map_err(|error| Error::file("list the attributes of", &shown, &error.into()))?,
         };
         let acl = |name| acls::read(path, name, people).map_err(|error| Error::file("read the ACL of", &shown, &error));
+        let mut has_foreign_attribute = false;
         for name in names.split(|byte| *byte == 0) {
+            has_foreign_attribute |= [WINDOWS_ACL, acls::NFS4_ACL].map(str::as_bytes).contains(&name);
             match str::from_utf8(name) {
                 Ok(LINUX_ACCESS_ACL) => acl(LINUX_ACCESS_ACL)?
                     .into_iter()
@@ -103,6 +107,24 @@ impl FileMetadata {
                 }
                 Ok(_) | Err(_) => {}
             }
+        }
+        if has_foreign_attribute
+            && let Some((name, _)) = acls::foreign(path)
+            && extended.iter().all(|(kept, _)| kept != name)
+        {
+            let lost = Lost {
+                foreign_acl: true,
+                ..Lost::default()
+            };
+            let kind = if found.is_dir() {
+                NewEntry::Directory
+            } else {
+                NewEntry::File
+            };
+            permissions = decide(Intent::Preserve(&permissions, lost), kind);
+            losses.push(format!(
+                "cannot preserve the ACL in the attribute {name} of {shown}, so only the owner has access to its copy"
+            ));
         }
         let acls = permissions.attributes().into_iter();
         extended.extend(acls.filter_map(|(name, value)| Some((name.to_owned(), value?))));

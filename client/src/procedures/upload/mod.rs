@@ -61,7 +61,7 @@ pub async fn plan(
         false => RemoteRoot::default(),
     };
     let named = Place::Cluster(target.clone());
-    Ok(Transfer::new(client, options.clone(), named, remote_root, plan))
+    Transfer::new(client, options.clone(), named, remote_root, plan).await
 }
 
 /// Decides where `sources` go. `is_directory` says what is at `target`. A source that cannot be uploaded

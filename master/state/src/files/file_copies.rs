@@ -165,7 +165,7 @@ pub(crate) fn copy_range(
         chunk_bytes: Some(source.content.chunk_bytes),
         replace: true,
         parents: false,
-        mode: source.inode.mode,
+        mode: permissions::mode_for_part(tx, source.ino, &source.inode, source.at)?,
         modified_ms: None,
     };
     let mut content = uploads::empty(tx.world.cluster.settings, &options)?;

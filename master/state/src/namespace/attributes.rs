@@ -23,6 +23,7 @@ pub(crate) fn change(tx: &mut Tx<'_>, path: &FsPath, change: &AttributeChange) -
     let path = symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Follow, Need::WRITE)?;
     let ino = names::find(tx.rows(), &path)?.ino;
     revisions::compare(tx, std::slice::from_ref(change), &path, Some(ino))?;
+    permissions::before_owner_change(tx, ino, change)?;
     change_of(tx, &path, ino, std::slice::from_ref(change))?;
     names::answer(tx, &path, ino)
 }

@@ -6,7 +6,8 @@ use gabion_protocol::Feature;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::{AttributeChange, without_privileges};
 use gabion_protocol::permissions::{
-    ACCESS_ACL, ACL_BYTES_MAX, Acl, AclError, DEFAULT_ACL, NewEntry, NewMode, Permissions, SETGID,
+    ACCESS_ACL, ACL_BYTES_MAX, Acl, AclError, DEFAULT_ACL, Destination, Intent, NewEntry, NewMode, Permissions, SETGID,
+    WINDOWS_ACL, decide,
 };
 
 use crate::commands::reply::Refusal;
@@ -33,6 +34,14 @@ fn write(permissions: &Permissions, inode: &mut Inode, attributes: &mut Attribut
             None => attributes.extended.remove(name),
         };
     }
+    if let Some(value) = &permissions.windows_acl {
+        attributes.extended.insert(WINDOWS_ACL.to_owned(), value.clone());
+    }
+}
+
+/// Returns whether the log entry follows the rules of release 0.4.0, in which a copy or a sync could open a file to more users.
+fn has_former_rules(tx: &Tx<'_>) -> bool {
+    tx.world.level < Feature::SafeDefaults.level()
 }
 
 /// Gives `ino` these `permissions` in place of the attributes `old`. The caller stores its `inode`.
@@ -62,7 +71,19 @@ pub(crate) fn mode_for_copy(tx: &Tx<'_>, ino: Ino, inode: &Inode, at: Option<Rev
         return Ok(inode.mode);
     }
     let attributes = history::get(tx.rows(), &AttributesKey(ino), at)?.unwrap_or_default();
-    Ok(read(inode, &attributes).mode_for_copy())
+    let source = read(inode, &attributes);
+    Ok(match has_former_rules(tx) {
+        true => NewMode::copy_at_level_5(&source),
+        false => NewMode::copy(&source, NewEntry::File, tx.umask).encode(),
+    })
+}
+
+/// Does what [`mode_for_copy`] does for a copy of a part of `ino`.
+pub(crate) fn mode_for_part(tx: &Tx<'_>, ino: Ino, inode: &Inode, at: Option<Revision>) -> Result<u32, RowsError> {
+    match has_former_rules(tx) {
+        true => Ok(inode.mode),
+        false => mode_for_copy(tx, ino, inode, at),
+    }
 }
 
 /// Returns the permissions that `ino` passes on to a file that replaces it. Only a regular file does that.
@@ -96,11 +117,16 @@ impl Origin {
             Body::Directory => NewEntry::Directory,
             Body::Link { .. } => NewEntry::Symlink,
         };
-        let asked = NewMode::decode(inode.mode, kind);
-        Ok(match self.replaced.filter(|_| kind == NewEntry::File) {
-            Some(replaced) => replaced.for_replacement(asked),
-            None => of(tx, self.directory, &tx.require(&InodeKey(self.directory))?)?.for_new(kind, asked),
-        })
+        let mut asked = NewMode::decode_with(inode.mode, kind, tx.umask);
+        let Some(mut replaced) = self.replaced.filter(|_| kind == NewEntry::File) else {
+            let directory = of(tx, self.directory, &tx.require(&InodeKey(self.directory))?)?;
+            return Ok(decide(Intent::New(asked, Destination::In(&directory)), kind));
+        };
+        if has_former_rules(tx) {
+            asked.is_chosen |= NewMode::is_chosen_at_level_5(inode.mode) && replaced.acl().is_none();
+            replaced.windows_acl = None;
+        }
+        Ok(decide(Intent::New(asked, Destination::Over(&replaced)), kind))
     }
 }
 
@@ -134,6 +160,18 @@ pub(super) fn mode_without_privileges(tx: &Tx<'_>, ino: Ino) -> Result<u32, Rows
         true => of(tx, ino, &inode)?.mode_without_privileges(),
         false => without_privileges(inode.mode),
     })
+}
+
+/// Clears the setuid and setgid bits of the file `ino` if `change` gives it an owner or a group, as `chown` does.
+pub(super) fn before_owner_change(tx: &mut Tx<'_>, ino: Ino, change: &AttributeChange) -> Result<(), RowsError> {
+    if matches!(change, AttributeChange::Owner { .. }) && tx.applies_permissions && !has_former_rules(tx) {
+        let (mut inode, mode) = (tx.require(&InodeKey(ino))?, mode_without_privileges(tx, ino)?);
+        if inode.file().is_some() && inode.mode != mode {
+            inode.mode = mode;
+            tx.put_changed(ino, &mut inode);
+        }
+    }
+    Ok(())
 }
 
 /// Changes the mode of `ino` as `chmod` does.

@@ -39,7 +39,7 @@ pub struct Arguments {
     /// The file or directory in the cluster
     #[arg(value_name = "REMOTE", value_parser = remote_path)]
     remote: FsPath,
-    /// Compare only sizes and checksums, without downloading the files
+    /// Compare sizes and hashes, and download only the files whose hash is not known
     #[arg(long)]
     quick: bool,
     /// Number of files to compare in parallel
@@ -53,7 +53,7 @@ pub struct Arguments {
 /// [`Failure`] with exit code 7 if something differs, 8 if something is on one side only or could not be read.
 pub async fn run(client: &Client, arguments: &Arguments, format: Format, quiet: bool) -> Result<(), Failure> {
     let (depth, how) = match arguments.quick {
-        true => (Depth::Checksums, "by size and crc32"),
+        true => (Depth::Checksums, "by size and hash"),
         false => (Depth::Bytes, "byte by byte"),
     };
     let options = compare::Options::default().depth(depth).jobs(arguments.jobs);

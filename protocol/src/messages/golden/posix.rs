@@ -57,6 +57,10 @@ fn golden_permissions() {
         [" 01060101"]
     );
     assert_eq!(
+        lines("", &[master::CommandFields::default().umask(Some(0o077))]),
+        [" 010802013f"]
+    );
+    assert_eq!(
         lines("", &[master::RequestFields::default().known_level(Some(4))]),
         [" 0109020104"]
     );

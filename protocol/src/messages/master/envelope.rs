@@ -58,6 +58,9 @@ tagged_fields! {
         4 => claims: bool,
         /// Stores modes and attributes exactly as the command has them, and lets new entries inherit nothing.
         6 => verbatim: bool,
+        /// The sender's umask, if it is not [`crate::permissions::USUAL_UMASK`]. It applies to copies, to missing parent directories, and
+        /// to entries for which no mode was chosen.
+        8 => umask: Option<u32>,
     }
 }
 
@@ -82,11 +85,13 @@ impl CommandFields {
             no_symlinks,
             claims,
             verbatim,
+            umask,
         } = self;
         let used = [
             no_symlinks.then_some(Feature::WithoutSymlinks),
             claims.then_some(Feature::AtomicCalls),
             verbatim.then_some(Feature::Permissions),
+            umask.map(|_| Feature::SafeDefaults),
         ];
         used.into_iter().flatten().map(Feature::level).max()
     }

@@ -5,6 +5,7 @@ pub(crate) mod edits;
 mod handles;
 mod key_listing;
 mod links;
+mod permissions;
 mod quotas;
 mod snapshots;
 mod stray_rows;

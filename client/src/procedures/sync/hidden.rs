@@ -1,0 +1,59 @@
+//! Finds the local entries whose sources a confined key cannot see. They may well exist, so they must not count as removed.
+
+use std::collections::{BTreeMap, HashSet};
+
+use gabion_protocol::access::Reach;
+use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
+
+use crate::procedures::tree::listing::Listing;
+use crate::{FsPath, Rights};
+
+/// Takes those entries out of `target` that are in a directory of which `source` may show only a part, and returns their names.
+/// `source` was listed at `root`, a path without symlinks, and `rights` are those before and after the listing.
+pub(super) fn take(
+    (root, source): (&FsPath, &Listing),
+    target: &mut Listing,
+    rights: &[Rights],
+    follows_symlinks: bool,
+) -> Vec<String> {
+    let is_inside = |path: &str| rights.iter().all(|rights| rights.reach(path) == Reach::Inside);
+    if is_inside("/") {
+        return Vec::new();
+    }
+    let partial = source.nodes.iter().filter(|(name, node)| {
+        node.is_directory() && (!is_inside(&live_path(root, name)) || follows_symlinks && node.may_be_bare())
+    });
+    let partial = HashSet::<&str>::from_iter(partial.map(|(name, _)| name.as_str()));
+    let is_hidden = |name: &str| {
+        let parent = name.rsplit_once('/').map_or("", |(parent, _)| parent);
+        partial.contains(parent) && !source.nodes.contains_key(name)
+    };
+    let mut hidden = Vec::new();
+    let mut visible = BTreeMap::new();
+    for (name, node) in std::mem::take(&mut target.nodes) {
+        if is_hidden(&name) {
+            hidden.push(name);
+        } else if !name.match_indices('/').any(|(end, _)| is_hidden(&name[..end])) {
+            visible.insert(name, node);
+        }
+    }
+    target.nodes = visible;
+    hidden
+}
+
+/// Returns the path of `name` below `root`, as grants spell it. A grant also covers its directory in the snapshots above it.
+fn live_path(root: &FsPath, name: &str) -> String {
+    let mut names = root
+        .as_str()
+        .split('/')
+        .chain(name.split('/'))
+        .filter(|name| !name.is_empty());
+    let mut live = Vec::new();
+    while let Some(name) = names.next() {
+        match name {
+            SNAPSHOT_DIRECTORY => _ = names.next(),
+            name => live.push(name),
+        }
+    }
+    format!("/{}", live.join("/"))
+}

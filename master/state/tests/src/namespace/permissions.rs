@@ -1,0 +1,112 @@
+//! The permissions of new, copied and replaced files, by the present rules and in logs of feature level 5.
+
+use gabion_protocol::Feature;
+use gabion_protocol::keys::{Identity, Role};
+use gabion_protocol::messages::master::{AttributeChange, CommandFields, CopyFiles};
+use gabion_protocol::permissions::{ACCESS_ACL, WINDOWS_ACL};
+use gabion_state::Sender;
+
+use super::attributes::set;
+use crate::*;
+
+struct Cluster(Machine, Client);
+
+impl Cluster {
+    fn at(feature: Feature) -> Self {
+        let mut machine = Machine::new();
+        machine.apply(&Command::SetLevel { level: feature.level() }).0.unwrap();
+        let client = Client::new(&machine, 1);
+        Self(machine, client)
+    }
+
+    /// Runs `op` and returns the mode of its entry.
+    fn run(&mut self, op: ClientCommand) -> u32 {
+        entry(self.1.run(&mut self.0, op)).mode
+    }
+
+    fn run_with_umask(&mut self, umask: u32, op: ClientCommand) -> u32 {
+        let (role, id) = (Role::Operator, "root".to_owned());
+        let command = Command::ClientWithFields {
+            sender: Sender {
+                key: Identity { role, id },
+                user: None,
+            },
+            request: self.1.command(op).client_request().unwrap().clone(),
+            fields: CommandFields::default().umask(Some(umask)),
+        };
+        entry(self.0.apply(&command).0).mode
+    }
+}
+
+fn create(at: &str, mode: u32) -> ClientCommand {
+    let options = UploadOptions {
+        mode,
+        replace: true,
+        parents: true,
+        ..options()
+    };
+    ClientCommand::CreateFile {
+        path: path(at),
+        options,
+    }
+}
+
+fn copy(from: &str, to: &str) -> ClientCommand {
+    ClientCommand::Copy(CopyFiles {
+        sources: vec![path(from)],
+        to: path(to),
+        replace: true,
+        parents: false,
+        keep_time: false,
+    })
+}
+
+#[test]
+fn a_copy_opens_nothing_and_passes_no_privileges_on() {
+    for (feature, expected) in [
+        (Feature::Permissions, [0o664, 0o640, 0o4755, 0o666, 0o4755]),
+        (Feature::SafeDefaults, [0o600, 0o600, 0o755, 0o600, 0o755]),
+    ] {
+        let mut cluster = Cluster::at(feature);
+        for (name, mode) in [
+            ("/shared", 0o664),
+            ("/acl", 0o600),
+            ("/program", 0o4755),
+            ("/windows", 0o666),
+        ] {
+            cluster.run(create(name, mode));
+        }
+        cluster.run(create("/private", 0o600));
+        cluster.run(create("/other", 0o600));
+        cluster.run(set("/acl", ACCESS_ACL, b"u::rw,g::r,g:lab:rw,o::-"));
+        cluster.run(set("/windows", WINDOWS_ACL, b"x"));
+        let (owner, group) = (Some("root".to_owned()), None);
+        let chown = ClientCommand::ChangeAttributes {
+            path: path("/program"),
+            change: AttributeChange::Owner { owner, group },
+        };
+        let ops = [
+            copy("/shared", "/private"),
+            copy("/acl", "/other"),
+            copy("/program", "/a"),
+            copy("/windows", "/b"),
+            chown,
+        ];
+        assert_eq!(ops.map(|op| cluster.run(op)), expected, "{feature:?}");
+        cluster.run(create("/windows", 0o644));
+        let kept = read::attributes(&cluster.0.rows, &path("/windows")).unwrap().extended;
+        assert_eq!(kept.len(), usize::from(feature == Feature::SafeDefaults), "{kept:?}");
+        cluster.0.check();
+    }
+}
+
+#[test]
+fn the_umask_applies_wherever_no_mode_was_chosen() {
+    let mut cluster = Cluster::at(Feature::SafeDefaults);
+    assert_eq!(cluster.run_with_umask(0o077, create("/d/private", 0o644)), 0o600);
+    assert_eq!(read::stat(&cluster.0.rows, &path("/d")).unwrap().mode, 0o700);
+    assert_eq!(cluster.run_with_umask(0o002, create("/shared", 0o644)), 0o664);
+    assert_eq!(cluster.run_with_umask(0o077, create("/chosen", 0o640)), 0o640);
+    assert_eq!(cluster.run_with_umask(0o027, copy("/shared", "/copy")), 0o640);
+    assert_eq!(cluster.run_with_umask(0, create("/d/private", 0o644)), 0o600);
+}

@@ -1,0 +1,149 @@
+//! The one function that chooses the permissions of an entry that a tool writes.
+//!
+//! Nobody gains access unless the user has asked for it, and naming a destination asks for what `cp` would give there.
+
+use super::{ACCESS_BITS, NewEntry, NewMode, OWNER_BITS, Permissions, SETGID, SETUID};
+
+/// What the user wants for the permissions of an entry.
+#[derive(Debug, Clone, Copy)]
+pub enum Intent<'a> {
+    /// The entry is [created](NewMode::create) or [copied](NewMode::copy) at this destination.
+    New(NewMode, Destination<'a>),
+    /// The entry gets the permissions of this source, and inherits nothing.
+    Preserve(&'a Permissions, Lost),
+}
+
+/// Where an entry appears.
+#[derive(Debug, Clone, Copy)]
+pub enum Destination<'a> {
+    /// Under a free name in the directory that has these permissions.
+    In(&'a Permissions),
+    /// In place of the regular file that has these permissions.
+    Over(&'a Permissions),
+}
+
+/// The parts of a source's permissions that its copy does not have.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Lost {
+    /// The copy has another owner.
+    pub owner: bool,
+    /// The copy has another group.
+    pub group: bool,
+    /// The copy lacks an ACL of Windows or NFS 4 that the source has.
+    pub foreign_acl: bool,
+}
+
+/// Returns the permissions of an entry of this `kind`.
+#[must_use]
+pub fn decide(intent: Intent<'_>, kind: NewEntry) -> Permissions {
+    match intent {
+        Intent::New(asked, Destination::In(directory)) => directory.for_new(kind, asked),
+        Intent::New(asked, Destination::Over(replaced)) => replacement(replaced.clone(), asked),
+        Intent::Preserve(source, lost) => preserved(source.clone(), kind, lost),
+    }
+}
+
+fn replacement(mut kept: Permissions, asked: NewMode) -> Permissions {
+    kept.mode &= ACCESS_BITS;
+    if asked.is_chosen {
+        // The new content must not run with the rights of the former owner.
+        let has_owner = !kept.owner.is_empty() || !kept.group.is_empty();
+        kept.set_mode(asked.mode & !if has_owner { SETUID | SETGID } else { 0 });
+    }
+    kept
+}
+
+fn preserved(mut copy: Permissions, kind: NewEntry, lost: Lost) -> Permissions {
+    let is_program = kind != NewEntry::Directory;
+    // An entry without an owner belongs to whoever copies it.
+    if is_program && (lost.owner || lost.group || copy.owner.is_empty()) {
+        copy.mode &= !SETUID;
+    }
+    if lost.group || is_program && (lost.owner || copy.group.is_empty()) {
+        copy.mode &= !SETGID;
+    }
+    if lost.group {
+        // Anybody may be in the new group, and the members of the former one count as others.
+        match copy.acl.take() {
+            Some(acl) => copy.set_acl(acl.for_other_group()),
+            None => {
+                let common = copy.mode >> 3 & copy.mode & 0o7;
+                copy.mode = copy.mode & !0o077 | common << 3 | common;
+            }
+        }
+        copy.default_acl = copy.default_acl.map(super::Acl::for_other_group);
+    }
+    if lost.foreign_acl {
+        copy.set_mode(copy.mode & (OWNER_BITS | !ACCESS_BITS));
+    }
+    copy
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::permissions::{Acl, WINDOWS_ACL};
+
+    fn owned(mode: u32) -> Permissions {
+        Permissions::read(mode, ("ann", "lab"), |_| None)
+    }
+
+    fn with_acl(text: &str) -> Permissions {
+        let mut permissions = owned(0);
+        permissions.set_acl(Acl::parse(text.as_bytes()).unwrap());
+        permissions
+    }
+
+    #[test]
+    fn a_copy_allows_no_more_than_its_source() {
+        let (plain, mut team) = (owned(0o755), owned(0o755));
+        team.default_acl = Some(Acl::parse(b"u::rwx,g::rwx,g:art:rwx,o::r").unwrap());
+        let windows = Permissions::read(0o666, ("", ""), |name| (name == WINDOWS_ACL).then_some(&b"x"[..]));
+        for (source, kind, umask, expected) in [
+            (owned(0o644), NewEntry::File, 0o022, [0o644, 0o644]),
+            (owned(0o664), NewEntry::File, 0o077, [0o600, 0o664]),
+            (owned(0o6755), NewEntry::File, 0o022, [0o755, 0o754]),
+            (owned(0o700), NewEntry::Directory, 0, [0o700, 0o700]),
+            (owned(0o3555), NewEntry::Directory, 0o022, [0o1755, 0o1754]),
+            (with_acl("u::rw,u:eve:-,g::r,o::r"), NewEntry::File, 0, [0o600, 0o600]),
+            (with_acl("u::rw,g:art:rw,g::r,o::-"), NewEntry::File, 0, [0o640, 0o660]),
+            (windows, NewEntry::File, 0, [0o600, 0o600]),
+        ] {
+            let asked = NewMode::decode(NewMode::copy(&source, kind, umask).encode(), kind);
+            let found = [&plain, &team].map(|above| decide(Intent::New(asked, Destination::In(above)), kind).mode());
+            assert_eq!(found, expected, "{source:?}");
+        }
+    }
+
+    #[test]
+    fn a_replaced_file_keeps_its_permissions_unless_the_user_chooses_a_mode() {
+        let over = |asked| decide(Intent::New(asked, Destination::Over(&owned(0o4700))), NewEntry::File);
+        assert_eq!(over(NewMode::create(NewEntry::File, 0)), owned(0o700));
+        assert_eq!(over(NewMode::copy(&owned(0o664), NewEntry::File, 0)), owned(0o700));
+        assert_eq!(over(NewMode::chosen(0o4644)), owned(0o644));
+    }
+
+    #[test]
+    fn what_cannot_be_preserved_narrows_the_copy() {
+        let lost = |owner, group, foreign_acl| Lost {
+            owner,
+            group,
+            foreign_acl,
+        };
+        let copy = |source: &Permissions, lost| decide(Intent::Preserve(source, lost), NewEntry::File);
+        for (mode, lost, expected) in [
+            (0o6750, Lost::default(), 0o6750),
+            (0o6750, lost(true, false, false), 0o750),
+            (0o2664, lost(false, true, false), 0o644),
+            (0o604, lost(false, true, false), 0o600),
+            (0o666, lost(false, false, true), 0o600),
+        ] {
+            assert_eq!(copy(&owned(mode), lost).mode(), expected, "{mode:o} {lost:?}");
+        }
+        assert_eq!(copy(&Permissions::of_mode(0o6755), Lost::default()).mode(), 0o755);
+        assert_eq!(
+            copy(&with_acl("u::rw,u:bob:rw,g::rw,g:art:-,o::r"), lost(false, true, false)),
+            with_acl("u::rw,u:bob:rw,g::-,g:art:-,o::r")
+        );
+    }
+}

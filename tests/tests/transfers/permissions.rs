@@ -1,0 +1,162 @@
+//! A transfer gives nobody access unless the user has asked for it.
+
+#![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
+
+use gabion_protocol::limits::HARD_LINKS_MAX;
+use gabion_protocol::permissions::{Acl, LINUX_ACCESS_ACL};
+use gabion_tests::Cluster;
+use rustix::fs::{XattrFlags, setxattr};
+
+use super::shell;
+
+#[track_caller]
+fn assert_modes(cluster: &Cluster, expected: u32, paths: &str) {
+    for path in paths.split(' ') {
+        let mode = cluster.stat(path).unwrap().mode;
+        assert_eq!(mode, expected, "{path} has the mode {mode:o}");
+    }
+}
+
+#[test]
+fn a_copy_is_as_private_as_its_source() {
+    let cluster = Cluster::borrowed();
+    let modes = shell(
+        &cluster,
+        "mkdir -p tree/home/{1..9}/deep; chmod 700 tree/home tree/home/*; echo secret > tree/home/f
+        gabion upload -r tree /up; gabion sync tree gabion:/synced; gabion upload -r tree/home/. /contents/
+        gabion download -r /up down; gabion sync gabion:/up synced; gabion download -r /up/home/. contents/
+        stat -c %a {down,synced}/home{,/9} contents | sort -u; stat -c %a down/home/{f,9/deep}",
+    );
+    assert_eq!(modes, "700\n644\n755\n");
+    assert_modes(
+        &cluster,
+        0o700,
+        "/up/home /up/home/1 /up/home/9 /synced/home /synced/home/5 /contents",
+    );
+    assert_modes(&cluster, 0o755, "/up /up/home/1/deep");
+}
+
+#[test]
+fn the_umask_applies_to_all_that_a_command_creates() {
+    let cluster = Cluster::borrowed();
+    shell(
+        &cluster,
+        "echo x > f; gabion upload f /open; umask 077
+        gabion upload -p - /parent/pipe < f; gabion append --create f /append; gabion touch /touched; gabion upload f /file
+        gabion cp /open /copy; gabion mkdir /directory; gabion mkdir -m 755 /chosen",
+    );
+    assert_modes(&cluster, 0o600, "/parent/pipe /append /touched /file /copy");
+    assert_modes(&cluster, 0o700, "/parent /directory");
+    assert_modes(&cluster, 0o755, "/chosen");
+}
+
+#[test]
+fn an_existing_entry_keeps_its_permissions() {
+    let cluster = Cluster::borrowed();
+    let modes = shell(
+        &cluster,
+        "mkdir tree down; echo one | tee tree/{same,changed} > /dev/null; gabion sync tree gabion:/t
+        gabion chmod 600 /t/same /t/changed; echo two > tree/changed; touch tree/same; gabion sync tree gabion:/t
+        gabion upload tree/same /open; gabion cp /t/same /copy; gabion cp --force /open /copy
+        gabion upload -r tree /o; echo old | tee f resumed down/same > /dev/null; chmod 600 f resumed; chmod 4700 down/same
+        gabion download --force /open f; gabion download --force --resume /open resumed; gabion sync gabion:/o down
+        cmp f tree/same; stat -c %a f resumed down/same
+
+        chmod 600 tree/same; warning='more users can read'
+        gabion sync tree gabion:/o 2> said; grep -q \"$warning /o/same\" said
+        gabion upload --force tree/same /open 2> said; grep -q \"$warning /open\" said
+        gabion cp --force /t/same /open 2> said; grep -q \"$warning /open\" said
+        gabion download --force /t/same down/changed 2> said; grep -q \"$warning down/changed\" said",
+    );
+    assert_eq!(modes, "600\n600\n700\n");
+    assert_modes(&cluster, 0o600, "/t/same /t/changed /copy");
+}
+
+#[test]
+fn setuid_passes_neither_to_another_owner_nor_to_other_content() {
+    let cluster = Cluster::borrowed();
+    shell(
+        &cluster,
+        "echo x > f; for name in source appended cut given replaced; do gabion upload f /$name; gabion chmod 6755 /$name; done
+        gabion cp /source /copy; gabion append f /appended; gabion truncate 1 /cut; gabion chown ann /given
+        gabion upload --force f /replaced; gabion setrep 2 /source",
+    );
+    assert_modes(&cluster, 0o755, "/copy /appended /cut /given /replaced");
+    assert_modes(&cluster, 0o6755, "/source");
+}
+
+#[test]
+fn an_acl_that_is_not_copied_still_keeps_users_out() {
+    let cluster = Cluster::borrowed();
+    shell(&cluster, "mkdir -p tree/hr; echo old > kept");
+    let acl = Acl::parse(b"u::rwx,u:54322:-,g::rx,o::rx").unwrap();
+    let value = acl.to_linux(|_, number| number.parse()).unwrap();
+    for name in ["tree/hr", "kept"] {
+        setxattr(
+            cluster.scratch("work").join(name),
+            LINUX_ACCESS_ACL,
+            &value,
+            XattrFlags::empty(),
+        )
+        .unwrap();
+    }
+    let modes = shell(
+        &cluster,
+        "gabion upload -r tree /up; gabion sync tree gabion:/synced
+        echo x | gabion upload -p - /share/d/f; for path in /share/d /share/d/f; do gabion xattr set $path security.NTACL x; done
+        gabion download -r /share plain 2> said; grep -q Windows said
+        gabion download -rp /share preserved 2> said || [ $? = 8 ]; grep -q Windows said
+        stat -c %a {plain,preserved}/d{,/f}
+        gabion download --force /share/d/f kept; gabion upload kept /kept",
+    );
+    assert_eq!(modes, "700\n600\n700\n600\n");
+    assert_modes(&cluster, 0o700, "/up/hr /synced/hr /kept");
+}
+
+#[test]
+fn a_directory_that_the_key_cannot_see_is_not_deleted() {
+    let cluster = Cluster::plan().masters(1).start();
+    let key = cluster.issue("client", "job", "job.key");
+    let change = |line: &str| {
+        cluster
+            .operator()
+            .args(["admin", "key"])
+            .args(line.split(' '))
+            .arg("--apply")
+            .run()
+            .ok()
+    };
+    shell(
+        &cluster,
+        "for name in a/f a/gone b/f; do echo x | gabion upload -p - /teams/$name; done",
+    );
+    let sync = format!(
+        "gabion --key-file {} sync --delete gabion:/teams copy; echo copy/*/*",
+        key.display()
+    );
+    change("grant job /teams/a --read");
+    change("grant job /teams/b --read");
+    assert_eq!(shell(&cluster, &sync), "copy/a/f copy/a/gone copy/b/f\n");
+    change("withdraw job /teams/b");
+    shell(&cluster, "gabion rm /teams/a/gone");
+    assert_eq!(shell(&cluster, &sync), "copy/a/f copy/b/f\n");
+}
+
+#[test]
+fn a_file_with_more_names_than_the_cluster_allows_becomes_two() {
+    let cluster = Cluster::borrowed();
+    shell(&cluster, "mkdir tree; echo content > tree/n0000");
+    let tree = cluster.scratch("work").join("tree");
+    for number in 1..HARD_LINKS_MAX + 2 {
+        std::fs::hard_link(tree.join("n0000"), tree.join(format!("n{number:04}"))).unwrap();
+    }
+    let sync = "gabion sync --archive --delete tree gabion:/t";
+    assert_eq!(shell(&cluster, &format!("{sync}; {sync} -o jsonl")), "");
+    let inode = |name: &str| cluster.stat(&format!("/t/{name}")).unwrap().ino;
+    assert_eq!((inode("n0999"), inode("n1001")), (inode("n0000"), inode("n1000")));
+    // The first file has all the names that it can have until the sync removes one.
+    shell(
+        &cluster,
+        &format!("mv tree/n0001 tree/n0001a; {sync}; gabion check tree /t"),
+    );
+}
