@@ -38,6 +38,9 @@ pub const ATTRIBUTES_BYTES_MAX: usize = 64 << 10;
 pub const DEPTH_MAX: usize = 128;
 /// Most names of extended attributes that a query asks for.
 pub const ATTRIBUTE_NAMES_MAX: usize = 64;
+
+/// The interval at which servers and gateways compare their wall clocks with the leader's.
+pub const CLOCK_REPORT_PERIOD: std::time::Duration = std::time::Duration::from_secs(60);
 /// Symlinks that are followed on the way down one path, as on Linux: more are taken for a loop.
 pub const LINKS_MAX: usize = 40;
 /// Names that are looked up on the way down one path, including those of its symlinks: bounds what a command costs the

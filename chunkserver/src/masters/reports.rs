@@ -1,8 +1,10 @@
 //! Sends all reports other than heartbeats. Every master gets that of the program. The leader also gets those of the
-//! inventory, the disks, the scrub, the traffic, the addresses, the network paths and the revoked keys.
+//! inventory, the disks, the scrub, the traffic, the addresses, the network paths, the clock and the revoked keys.
 //!
 //! They go beside the heartbeats on the same connection: a leader that is slow to take one, or a failing disk that is
 //! slow to list its replicas, must not make this server look dead.
+
+use std::time::Duration;
 
 use gabion_protocol::ServerId;
 use gabion_protocol::net::Connection;
@@ -12,6 +14,7 @@ use super::disks::DiskReports;
 use super::handle::Masters;
 use super::inventory::Round;
 use super::revocations::Comparison;
+use super::wall_clock;
 
 impl Masters {
     /// Sends all reports on this connection. It never returns.
@@ -27,6 +30,7 @@ impl Masters {
     async fn report_to_leader(&self, server: ServerId, connection: &Connection, led: &Notify) {
         let (mut traffic, mut addresses, mut revocations) = (None, None, Comparison::default());
         let (mut round, mut disks, mut last_scrub) = (Round::default(), DiskReports::default(), None);
+        let mut clock_due = Duration::ZERO;
         loop {
             led.notified().await;
             let sent = tokio::join!(
@@ -37,8 +41,9 @@ impl Masters {
                 self.report_addresses(connection, server, &mut addresses),
                 self.compare_revocations(connection, server, &mut revocations),
                 self.report_paths(connection),
+                wall_clock::report(connection, &mut clock_due),
             );
-            for error in [sent.0, sent.1, sent.2, sent.3, sent.4, sent.5, sent.6]
+            for error in [sent.0, sent.1, sent.2, sent.3, sent.4, sent.5, sent.6, sent.7]
                 .into_iter()
                 .filter_map(Result::err)
             {

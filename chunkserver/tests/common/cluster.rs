@@ -261,7 +261,7 @@ impl FakeMaster {
             | master::Request::Traffic(_)
             | master::Request::Program(_)
             | master::Request::Envelope(master::Envelope {
-                call: master::Call::Encryption(_) | master::Call::Storage(_),
+                call: master::Call::Encryption(_) | master::Call::Storage(_) | master::Call::Clock { .. },
                 ..
             })
             | master::Request::Revocations(_) => master::Response::Done,

@@ -92,6 +92,7 @@ impl Update {
             | AttributeChange::Remove { .. }
             | AttributeChange::InheritGroup
             | AttributeChange::Inherit { .. }
+            | AttributeChange::Implicit
             | AttributeChange::Imported { .. }
             | AttributeChange::RequireInode(_)
             | AttributeChange::Versions(_)

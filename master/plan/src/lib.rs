@@ -13,6 +13,7 @@
 //! | [`inventory`] | what differs between the replicas that a chunkserver lists and the rows |
 //! | [`compaction`] | for which small extents of a file one large chunk is made |
 //! | [`erasure`] | which chunks are encoded and where, and what repair does about stripes |
+//! | [`clocks`] | whose wall clock is wrong |
 //! | [`events`] | which events the findings of an overview call for |
 //! | [`hold_back`] | for which chunkservers repair waits, because they have failed together |
 //! | [`paths`] | which hosts are to blame for bad network paths, and how to avoid them |
@@ -25,6 +26,7 @@
 
 pub mod balance;
 pub mod classes;
+pub mod clocks;
 pub mod cluster_view;
 pub mod compaction;
 pub mod damaged;

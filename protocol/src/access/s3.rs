@@ -7,6 +7,8 @@ pub const KEYS_DIRECTORY: &str = ".keys";
 pub const FIRST_STAMP: &str = "s3-root";
 /// The attribute with the time at which a gateway created the bucket, in milliseconds since 1970.
 pub const CREATED: &str = "s3.created";
+/// The attribute of a public object.
+pub const OBJECT_ACL: &str = "s3.acl";
 /// Begins the names of a bucket's settings.
 pub const BUCKET_PREFIX: &str = "s3-bucket.";
 /// The policy of a bucket.

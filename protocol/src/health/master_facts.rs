@@ -23,6 +23,8 @@ pub struct MasterFacts {
     pub overdue_schedules: u64,
     /// The background workers that keep failing or are stuck.
     pub failing_workers: Subjects,
+    /// The servers and clients whose wall clocks are wrong.
+    pub wrong_clocks: Subjects,
     /// The servers with a disk that should be encrypted, but is not known to be.
     pub unencrypted: Subjects,
     /// The number of chunks whose replicas are all in one rack.
@@ -110,6 +112,7 @@ impl MasterFacts {
         }
         let words = ("server", "without confirmed disk encryption");
         found.extend(about(&DISK_NOT_ENCRYPTED, words, self.unencrypted, detail));
+        found.extend(about(&CLOCK_WRONG, ("clock", "wrong"), self.wrong_clocks, detail));
         found.extend(about(&DISK_SLOW, ("disk", "slow"), self.slow_disks, detail));
         found.extend(about(
             &LIMIT_NEAR,

@@ -207,6 +207,7 @@ fn each_fault_has_its_finding_and_no_other() {
     covered.extend(erasure.findings().iter().map(|finding| &finding.check().unwrap().code));
     assert_eq!(ErasureFacts::default().findings(), []);
     let facts = MasterFacts {
+        wrong_clocks: vec![("c1".to_owned(), "40 days ahead".to_owned())],
         are_clients_suspended: true,
         lacks_first_backup: true,
         orphaned_keys: vec!["a".to_owned()],

@@ -163,6 +163,7 @@ impl Tree {
             | AttributeChange::Replace { .. }
             | AttributeChange::Remove { .. }
             | AttributeChange::Inherit { .. }
+            | AttributeChange::Implicit
             | AttributeChange::Imported { .. }
             | AttributeChange::Versions(_)
             | AttributeChange::RequireRevision(_)

@@ -280,6 +280,8 @@ impl Master {
         if overview.is_from_leader() {
             facts.unencrypted = self.unencrypted_servers(log).await?;
             facts.lacks_first_backup = self.lacks_first_backup().await?;
+            let (leader, clocks) = (format!("m{}", self.id), &self.memory.health.clocks);
+            facts.wrong_clocks = clocks.lock().wrong(leader, wall_ms(), monotonic());
             facts.slow_disks = self.slow_disks().await?;
             self.add_mirror_facts(&mut facts).await?;
             facts.full_tables = self.read_stale(|view| room::nearly_full(view)).await?;

@@ -146,6 +146,7 @@ fn requests(session: SessionId) -> Vec<(Needs, Request)> {
         Nothing: Poll(Poll::default()),
         OtherRole: SignIn(SignIn { person: text(), groups: None }),
         Nothing: Leases(LeaseRequest::Leave(SubscriptionId(1))),
+        AnyGrant: Clock { wall_ms: 0 },
         AnyGrant: ReportPaths(Vec::new()),
         AnyGrant: ReportFailure(FailureReport { direction: Direction::Read, code: ErrorCode::Timeout, servers: vec![server] }),
         Read: Query { query: query(), freshness, fields: QueryFields::default() },

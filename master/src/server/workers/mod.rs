@@ -79,6 +79,7 @@ fn of_leader(master: &Arc<Master>, term: u64) -> Vec<BoxFuture<'static, ()>> {
         run(master, snapshots::Scheduler),
         run(master, snapshots::Pruner::default()),
         run(master, addresses::AddressRecorder::default()),
+        run(master, health::clocks::ClockProbes),
         run(master, levels::NewClusterLevel::default()),
         run(master, keys::uses::KeyUseLog),
         run(master, locks::eviction::SilenceClock::new(term)),

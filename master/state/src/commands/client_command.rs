@@ -220,7 +220,7 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
             | AttributeChange::Replace { .. } | AttributeChange::InheritGroup | AttributeChange::Inherit { .. }
             | AttributeChange::Versions(_) | AttributeChange::Imported { .. } => on("change ", path).writes(path).needs_space(),
             AttributeChange::Remove { .. } | AttributeChange::DropPrivileges | AttributeChange::RequireRevision(_)
-            | AttributeChange::RequireAncestor { .. } | AttributeChange::RequireInode(_) => on("change ", path).writes(path),
+            | AttributeChange::RequireAncestor { .. } | AttributeChange::RequireInode(_) | AttributeChange::Implicit => on("change ", path).writes(path),
         }
         .needs_level(attribute_level(change)),
         Is::Link(LinkChange::Make { path, .. }) => on("create the symlink ", path).writes(path).needs_space(),
@@ -371,6 +371,7 @@ fn attribute_level(change: &AttributeChange) -> u32 {
         | AttributeChange::RequireInode(_) => Feature::AtomicCalls.level(),
         AttributeChange::Versions(_) => Feature::Versions.level(),
         AttributeChange::Inherit { .. } => Feature::Permissions.level(),
+        AttributeChange::Implicit => Feature::SafeDefaults.level(),
         AttributeChange::Imported { .. } => Feature::ImportedVersions.level(),
         AttributeChange::RequireRevision(_) | AttributeChange::RequireAncestor { .. } => {
             Feature::HiddenAttributes.level()

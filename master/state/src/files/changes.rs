@@ -23,7 +23,7 @@ use crate::access::inodes;
 use crate::commands::reply::{Outcome, Refusal};
 use crate::key::{self, Body, ChunkKey, Content, Extent, ExtentKey, InodeKey, Key as _, Phase};
 use crate::lookup;
-use crate::namespace::{names, totals};
+use crate::namespace::{arrival, names, totals};
 use crate::recovery::restored;
 use crate::replication::{chunks, replicas};
 use crate::rows::{Rows, RowsError};
@@ -363,6 +363,7 @@ pub(crate) fn update(
     };
     let now = tx.mutation_time.unwrap_or_else(|| FileTime::from_ms(wall_ms));
     tx.set_modified(&mut inode, now);
+    inode.placed = arrival::now(tx);
     tx.put_changed(file, &mut inode);
     totals::resize(tx, &inode, before, after)?;
     Ok(after)

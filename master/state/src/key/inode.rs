@@ -37,6 +37,10 @@ pub struct Inode {
     /// The part that the inode has in versioning, from feature level 4 on.
     #[serde(skip)]
     pub versions: Option<VersionRole>,
+    /// The state time at which the inode last got a name or new content, from feature level 6 on. An implicit directory has none,
+    /// because nobody has placed it there.
+    #[serde(skip)]
+    pub placed: Option<StateTime>,
 }
 
 /// The fields of an inode for hard links, special files and exact times.
@@ -57,18 +61,38 @@ pub struct PosixFields {
 }
 
 /// An inode is written in the oldest version that can hold it: version 1 without a change time, version 2 without holes,
-/// version 3 without [`PosixFields`], version 4 without [`Inode::versions`].
+/// version 3 without [`PosixFields`], version 4 without [`Inode::versions`]. Version 6 is [`Inode::placed`], followed by one of those.
 impl Value for Inode {
-    const VERSION: u8 = 5;
+    const VERSION: u8 = 6;
 
     fn encode(&self) -> Vec<u8> {
+        let rest = self.encode_rest();
+        match self.placed {
+            Some(placed) => [versioned(Self::VERSION, &placed), rest].concat(),
+            None => rest,
+        }
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, String> {
+        let Some((&Self::VERSION, rest)) = bytes.split_first() else {
+            return Self::decode_rest(bytes);
+        };
+        // The last byte of a varint is the only one without the high bit.
+        let last = rest.iter().position(|byte| *byte < 0x80).ok_or("its time is cut off")?;
+        let (placed, rest) = (Some(decode_postcard(&rest[..=last])?), &rest[last + 1..]);
+        Self::decode_rest(rest).map(|inode| Self { placed, ..inode })
+    }
+}
+
+impl Inode {
+    fn encode_rest(&self) -> Vec<u8> {
         let holes = match &self.body {
             Body::File(content) | Body::Upload(Upload { content, .. }) => content.holes,
             Body::Directory | Body::Link { .. } => 0,
         };
         match (holes, self.changed_ms) {
             (holes, changed_ms) if self.versions.is_some() => {
-                versioned(Self::VERSION, &(self, changed_ms, holes, &self.posix, &self.versions))
+                versioned(5, &(self, changed_ms, holes, &self.posix, &self.versions))
             }
             (holes, changed_ms) if self.posix != PosixFields::default() => {
                 versioned(4, &(self, changed_ms, holes, &self.posix))
@@ -79,7 +103,7 @@ impl Value for Inode {
         }
     }
 
-    fn decode(bytes: &[u8]) -> Result<Self, String> {
+    fn decode_rest(bytes: &[u8]) -> Result<Self, String> {
         match bytes.split_first() {
             Some((format @ (4 | 5), rest)) => {
                 let ((mut inode, changed_ms, holes, posix), versions): ((Self, _, _, _), _) = match format {
@@ -227,6 +251,7 @@ impl Inode {
             changed_ms: None,
             posix: PosixFields::default(),
             versions: None,
+            placed: None,
         }
     }
 

@@ -10,7 +10,7 @@ use gabion_protocol::path::FsPath;
 use gabion_protocol::permissions::SETGID;
 
 use super::symlinks::{self, FinalSymlink};
-use super::{names, permissions, revisions};
+use super::{arrival, names, permissions, revisions};
 use crate::access::paths::Need;
 use crate::commands::reply::{Outcome, Refusal};
 use crate::key::{Attributes, AttributesKey, InodeKey};
@@ -49,8 +49,12 @@ pub(crate) fn change_of(
             return Ok(());
         }
     }
+    if changes.contains(&AttributeChange::Implicit) {
+        arrival::make_implicit(tx, ino)?;
+    }
     let row = AttributesKey(ino);
     let mut attributes = tx.get(&row)?.unwrap_or_default();
+    let former_owner = attributes.owner.clone();
     let metadata = ObjectMetadata::of(tx, &attributes);
     let was_marked = folders::is_marked(tx, &attributes);
     let level = tx.world.level;
@@ -63,6 +67,9 @@ pub(crate) fn change_of(
                 .extended
                 .insert(name.clone(), tx.moment().0.to_be_bytes().into());
         }
+    }
+    if attributes.owner != former_owner {
+        object_metadata::after_change_of_owner(tx, &mut attributes, changes);
     }
     permissions::accept_acls(tx, ino, &mut attributes, changes)?;
     stand_ins::refuse_forgery(tx, ino, &attributes)?;
@@ -137,6 +144,7 @@ fn apply(attributes: &mut Attributes, path: &FsPath, change: &AttributeChange, l
         AttributeChange::DropPrivileges
         | AttributeChange::InheritGroup
         | AttributeChange::Inherit { .. }
+        | AttributeChange::Implicit
         | AttributeChange::Imported { .. }
         | AttributeChange::RequireInode(_)
         | AttributeChange::Versions(_) => {}

@@ -5,7 +5,7 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::path::FsPath;
 
 use super::totals::{self, Weight};
-use super::unlinked;
+use super::{arrival, unlinked};
 use crate::assertions::deduct;
 use crate::commands::reply::Refusal;
 use crate::history::pins;
@@ -66,7 +66,7 @@ pub(crate) fn directory(tx: &mut Tx<'_>, path: &FsPath, create: bool, wall_ms: i
 /// A function like [`make`].
 type Make = fn(&mut Tx<'_>, Ino, &str, u32, i64) -> Result<Ino, RowsError>;
 
-/// Does what [`directory`] does, and calls `make` for each missing directory.
+/// Does what [`directory`] does, and calls `make` for each missing directory. These are implicit.
 pub(super) fn directory_with(
     tx: &mut Tx<'_>,
     path: &FsPath,
@@ -85,7 +85,11 @@ pub(super) fn directory_with(
                 let path = prefix(path, depth + 1);
                 return Err(Refusal::NotDirectory { path }.into());
             }
-            None => make(tx, at, name, PARENTS_MODE, wall_ms)?,
+            None => {
+                let created = make(tx, at, name, PARENTS_MODE, wall_ms)?;
+                arrival::make_implicit(tx, created)?;
+                created
+            }
         };
     }
     Ok(at)
@@ -109,6 +113,7 @@ pub(crate) fn attach(tx: &mut Tx<'_>, parent: Ino, name: &str, ino: Ino, mut ino
         name: name.to_owned(),
         since,
     });
+    inode.placed = arrival::now(tx);
     let dentry = Dentry {
         ino,
         directory: inode.is_directory(),

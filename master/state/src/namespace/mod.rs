@@ -6,6 +6,7 @@
 //! | `targets` | the rules for the path of a new file or symlink |
 //! | `symlinks`, `link_changes` | resolving paths through symlinks; creating and changing symlinks |
 //! | `attributes` | owner, group and extended attributes |
+//! | `arrival` | the age of an entry, and whether a directory is implicit |
 //! | `edits`, `revisions` | commands that start at an inode and carry a precondition; the condition that an inode is unchanged |
 //! | `quotas` | limits on a directory, and the space that writes in progress reserve |
 //! | `tree_copies` | copying directories by reference |
@@ -16,6 +17,7 @@
 //! | `restore_cursors` | how far a directory has left the trash |
 //! | [`unlinked`], `reclaim` | removed files that clients may still read; deleting them in bounded steps |
 
+pub(super) mod arrival;
 pub(super) mod attributes;
 pub(super) mod displacement;
 pub(super) mod edits;

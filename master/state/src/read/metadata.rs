@@ -17,9 +17,9 @@ use crate::access::inodes;
 use crate::key::{
     self, AttributesKey, Delegation, DelegationKey, DentryKey, Inode, InodeKey, Key as _, Parent, Total, TotalKey,
 };
-use crate::namespace::revisions;
 use crate::namespace::snapshots::{self, ResolvedEntry};
 use crate::namespace::symlinks::{self, FinalSymlink};
+use crate::namespace::{arrival, revisions};
 use crate::rows::{Rows, RowsError};
 use crate::versions::transfer;
 use crate::write_back::backlogs;
@@ -76,6 +76,9 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
     entry.modified_ms = stat.modified.ms();
     let stored = history::get(rows, &AttributesKey(ino), at)?.unwrap_or_default();
     let stored = inodes::without_secrets(rows, ino, stored)?;
+    let has_age = at.is_none() && filter.wants(Computed::Age);
+    let has_use = at.is_none() && inode.is_directory() && filter.wants(Computed::DirectoryUse);
+    let directory_use = has_use.then(|| arrival::directory_use(rows, (ino, inode), &stored));
     let wants_ordinary = filter.wants(Computed::Ordinary);
     let is_of_users = |name: &str| name.starts_with(USER_ATTRIBUTE_PREFIX);
     let of_users = stored.extended.iter().filter(|(name, _)| is_of_users(name));
@@ -105,6 +108,8 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
         },
         revision: has_revision.then(|| revisions::of(rows, ino, inode)).transpose()?,
         omits_user_attributes: wants_users && !are_small,
+        age: has_age.then(|| arrival::age(rows, inode)).transpose()?,
+        directory_use: directory_use.transpose()?,
     };
     Ok(Metadata {
         generation: inode.generation,

@@ -1,7 +1,11 @@
 //! The attributes that S3 treats as part of a version. Its bytes can be useless without them: a client that encrypts an object
 //! stores the wrapped key in the user metadata.
 
+use std::sync::LazyLock;
+
 use gabion_protocol::Feature;
+use gabion_protocol::access::hidden::HIDDEN_PREFIX;
+use gabion_protocol::access::s3::OBJECT_ACL;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::AttributeChange;
 
@@ -12,8 +16,11 @@ use crate::rows::RowsError;
 use crate::tx::{ApplyError, Tx};
 
 /// The prefixes of their names. Tags and ACLs are not among them, because S3 changes those in place.
-const PREFIXES: [&str; 5] = ["s3.checksum", "s3.etag", "s3.header.", "s3.meta", "s3.part"];
+const PREFIXES: [&str; 5] = ["s3.checksum", ETAG, "s3.header.", "s3.meta", "s3.part"];
+const ETAG: &str = "s3.etag";
 const ENCODING: &str = "s3.header.content-encoding";
+/// The hidden attribute in which a gateway records the place of a public object.
+static RECORD: LazyLock<String> = LazyLock::new(|| format!("{HIDDEN_PREFIX}{OBJECT_ACL}"));
 
 /// The user metadata, headers, ETag, checksums and part sizes of an object.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -53,25 +60,33 @@ pub(crate) fn before_replacement(tx: &mut Tx<'_>, file: Ino, changes: &[Attribut
     // The command that creates a version may still choose its metadata.
     let before = key::get(tx.base(), &InodeKey(file))?.and_then(|inode| inode.version());
     if before.is_some_and(|before| before.number == version.number) {
-        rules::before_write(tx, file, &[])?;
+        rules::begin_draft(tx, file, &[])?;
     }
     Ok(())
 }
 
-/// Removes the `Content-Encoding` of `file` if its first byte is among the `replaced` ranges. An encoded stream begins with a
-/// header, so such a write starts a new stream. An append keeps the encoding, because gzip and zstd streams can be concatenated.
-pub(super) fn drop_outdated_encoding(tx: &mut Tx<'_>, file: Ino, replaced: &[(u64, u64)]) -> Result<(), RowsError> {
-    let row = AttributesKey(file);
-    if tx.world.level >= Feature::RewrittenObjects.level()
-        && !tx.is_verbatim
-        && replaced.iter().any(|&(from, to)| from == 0 && to > 0)
-        && tx
-            .require(&InodeKey(file))?
-            .file()
-            .is_some_and(|content| content.length > 0)
-        && let Some(mut attributes) = tx.get(&row)?
-        && attributes.extended.remove(ENCODING).is_some()
-    {
+/// Removes the encoding, the ETag and the public access of `file` before a write, because they belong to other content.
+/// `replaced` has the ranges that the write overwrites or cuts off.
+pub(super) fn drop_outdated(tx: &mut Tx<'_>, file: Ino, replaced: &[(u64, u64)]) -> Result<(), RowsError> {
+    let (row, level) = (AttributesKey(file), tx.world.level);
+    if level < Feature::RewrittenObjects.level() || tx.is_verbatim {
+        return Ok(());
+    }
+    let Some(mut attributes) = tx.get(&row)? else {
+        return Ok(());
+    };
+    let mut is_changed = withdraw_public_access(tx, &mut attributes);
+    let length = tx.require(&InodeKey(file))?.file().map_or(0, |content| content.length);
+    let mut overwritten = replaced.iter().filter(|&&(from, to)| from < to.min(length));
+    if level < Feature::SafeDefaults.level() {
+        is_changed |= overwritten.any(|(from, _)| *from == 0) && attributes.extended.remove(ENCODING).is_some();
+    } else if overwritten.next().is_some() || length >= described_length(&attributes).unwrap_or(1) {
+        // Anything else continues a copy. Programs such as tar set its attributes first, and then append its content.
+        for name in [ENCODING, ETAG] {
+            is_changed |= attributes.extended.remove(name).is_some();
+        }
+    }
+    if is_changed {
         attributes.since = tx.moment();
         match attributes.is_empty() {
             true => tx.delete(&row),
@@ -79,4 +94,29 @@ pub(super) fn drop_outdated_encoding(tx: &mut Tx<'_>, file: Ino, replaced: &[(u6
         }
     }
     Ok(())
+}
+
+/// Returns the length of the object that `attributes` were stored with. It is the second word of the ETag's attribute.
+fn described_length(attributes: &Attributes) -> Option<u64> {
+    let etag = str::from_utf8(attributes.extended.get(ETAG)?).ok()?;
+    etag.split(' ').nth(1)?.parse().ok()
+}
+
+/// Makes an object private that `changes` have given to another owner, unless they also publish it.
+pub(crate) fn after_change_of_owner(tx: &Tx<'_>, attributes: &mut Attributes, changes: &[AttributeChange]) {
+    let publishes =
+        |change: &AttributeChange| matches!(change, AttributeChange::Set { name, .. } if name == OBJECT_ACL);
+    if !tx.is_verbatim && !changes.iter().any(publishes) {
+        withdraw_public_access(tx, attributes);
+    }
+}
+
+/// Makes an object private, and returns whether it was public. Its hidden record is emptied too, so that no copy of the ACL can
+/// publish it again.
+fn withdraw_public_access(tx: &Tx<'_>, attributes: &mut Attributes) -> bool {
+    if tx.world.level < Feature::SafeDefaults.level() {
+        return false;
+    }
+    let record = attributes.extended.get_mut(RECORD.as_str()).map(std::mem::take);
+    attributes.extended.remove(OBJECT_ACL).is_some() || record.is_some_and(|record| !record.is_empty())
 }

@@ -216,12 +216,12 @@ pub(crate) const WHOLE_FILE: (u64, u64) = (0, u64::MAX);
 /// Call this before any extent changes. `replaced` has the start and the end of each range that the write overwrites or cuts off.
 pub(crate) fn before_write(tx: &mut Tx<'_>, file: Ino, replaced: &[(u64, u64)]) -> Result<bool, ApplyError> {
     let is_copied = begin_draft(tx, file, replaced)?;
-    object_metadata::drop_outdated_encoding(tx, file, replaced)?;
+    object_metadata::drop_outdated(tx, file, replaced)?;
     Ok(is_copied)
 }
 
 /// Makes a versioned `file` a draft, and returns whether the archive has got a copy.
-fn begin_draft(tx: &mut Tx<'_>, file: Ino, replaced: &[(u64, u64)]) -> Result<bool, ApplyError> {
+pub(super) fn begin_draft(tx: &mut Tx<'_>, file: Ino, replaced: &[(u64, u64)]) -> Result<bool, ApplyError> {
     if !apply(tx)? {
         return Ok(false);
     }

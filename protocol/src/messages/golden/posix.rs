@@ -71,6 +71,13 @@ fn golden_permissions() {
 }
 
 #[test]
+fn golden_clocks_and_implicit_directories() {
+    assert_eq!(lines("", &[master::AttributeChange::Implicit]), [" 0d"]);
+    assert_eq!(lines("", &[master::Call::Clock { wall_ms: 2 }]), [" 1104"]);
+    assert_eq!(lines("", &[master::Response::Clock { wall_ms: 2 }]), [" 6904"]);
+}
+
+#[test]
 fn golden_imports_and_sign_ins() {
     let (created_ms, is_null) = (2, true);
     assert_eq!(

@@ -147,6 +147,7 @@ impl Call {
             Self::Storage(StorageCall::Space) => files.since(Feature::StorageClasses).repeatable(),
             Self::Storage(_) => CallRules::new(Purpose::Chunkserver).since(Feature::StorageClasses),
             Self::SignIn(_) => files.since(Feature::SignIn).repeatable(),
+            Self::Clock { .. } => CallRules::new(Purpose::Access).since(Feature::SafeDefaults).repeatable(),
             Self::Capacity(_) => files.since(Feature::Capacity).repeatable(),
             Self::ReportFailure(_) => files.since(Feature::FailureReports),
             Self::ReportPaths(_) => CallRules::new(Purpose::Access).since(Feature::Paths).repeatable(),

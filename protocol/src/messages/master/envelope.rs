@@ -158,6 +158,11 @@ pub enum Call {
     Poll(super::Poll),
     /// Asks for the key of a person whom the sender signs in. Answer: `Response::IssuedKey`.
     SignIn(super::SignIn),
+    /// Reports the sender's wall clock, and asks for the leader's. Answer: `Response::Clock`.
+    Clock {
+        /// The sender's time, in milliseconds since 1970.
+        wall_ms: i64,
+    },
 }
 
 impl Call {

@@ -67,7 +67,7 @@ pub use files::edit::{
 };
 pub use files::key_listing::{KeyPage, KeyQuery, ListedKey, ListedVersion, VersionPage};
 pub use files::links::LinkChange;
-pub use files::metadata::{AttributeFilter, Metadata, MetadataPage, MetadataQuery, MetadataRead};
+pub use files::metadata::{Age, AttributeFilter, DirectoryUse, Metadata, MetadataPage, MetadataQuery, MetadataRead};
 pub use files::namespace::{
     ChunkGrant, CopyFiles, Entry, EntryKind, Extent, FileVersion, Located, Page, Seal, UploadOptions,
 };

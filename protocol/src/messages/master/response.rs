@@ -438,6 +438,11 @@ pub enum Response {
     Shares(super::ShareAnswer),
     /// The answer to a question about the use of space.
     Space(super::SpaceAnswer),
+    /// The master's wall clock.
+    Clock {
+        /// Its time, in milliseconds since 1970.
+        wall_ms: i64,
+    },
 }
 
 /// A master's answer with its optional fields **[format]**.

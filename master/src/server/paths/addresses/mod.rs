@@ -248,20 +248,25 @@ async fn probe_server(master: &Master, rows: &HeartbeatRows, id: ServerId, row: 
 
 /// Returns the status of the master at `address`; `None` if none with this cluster's key answers there.
 async fn status_at(master: &Master, address: &str) -> Option<Status> {
-    let dialers = client_dialers(master, Role::Master, None);
-    let (connection, _) = dial_any(address, &dialers, TIMEOUT).await.ok()?;
     let request = Request::Query {
         query: Query::Status,
         freshness: Freshness::Stale,
     };
-    let answer = connection
-        .call(Kind::MasterRequest, &request, Bytes::new(), TIMEOUT)
-        .await;
-    connection.close();
-    match answer {
-        Ok((Response::Status(status), _)) => Some(*status),
+    match ask_master_at(master, address, &request).await? {
+        Response::Status(status) => Some(*status),
         _ => None,
     }
+}
+
+/// Sends `request` to the client port of the master at `address`, and returns its response if it gives one.
+pub(in crate::server) async fn ask_master_at(master: &Master, address: &str, request: &Request) -> Option<Response> {
+    let dialers = client_dialers(master, Role::Master, None);
+    let (connection, _) = dial_any(address, &dialers, TIMEOUT).await.ok()?;
+    let answer = connection
+        .call(Kind::MasterRequest, request, Bytes::new(), TIMEOUT)
+        .await;
+    connection.close();
+    answer.ok().map(|(response, _)| response)
 }
 
 impl Master {

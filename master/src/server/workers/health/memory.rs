@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use gabion_plan::clocks::Clocks;
 use gabion_protocol::health::{FailureLog, Overview};
 use parking_lot::Mutex;
 
@@ -23,6 +24,7 @@ pub(crate) struct HealthMemory {
     pub(crate) repair: Mutex<Option<RepairPace>>,
     pub(crate) activity: Mutex<ActivityLog>,
     pub(crate) failures: Mutex<FailureLog>,
+    pub(crate) clocks: Mutex<Clocks>,
 }
 
 /// The last overview that was asked for.

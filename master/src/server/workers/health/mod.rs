@@ -2,6 +2,7 @@
 
 mod activity;
 
+pub(in crate::server) mod clocks;
 pub(in crate::server) mod memory;
 pub(in crate::server) mod replica_counts;
 

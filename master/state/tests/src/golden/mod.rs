@@ -128,6 +128,7 @@ fn inode(body: Body) -> Inode {
         changed_ms: None,
         posix: PosixFields::default(),
         versions: None,
+        placed: None,
     }
 }
 

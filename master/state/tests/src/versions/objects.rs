@@ -1,7 +1,7 @@
-//! The locks of S3 keys that end in a slash, and the encoding of rewritten objects.
+//! The locks of S3 keys that end in a slash, the age of objects, and the metadata that a write ends.
 
 use gabion_protocol::limits::BATCH_ROWS_MAX;
-use gabion_protocol::messages::master::AttributeChange;
+use gabion_protocol::messages::master::{AttributeChange, Computed, DirectoryUse, Metadata};
 
 use super::*;
 
@@ -156,4 +156,183 @@ fn only_the_old_version_of_a_rewritten_object_keeps_the_encoding() {
     );
     world.reach(Feature::RewrittenObjects);
     assert_eq!(rewrite(&mut world), [false, true, true]);
+}
+
+impl World {
+    fn stat(&self, at: &str, filter: &AttributeFilter) -> Metadata {
+        read::metadata::stat(&self.machine.rows, Ino::ROOT, &path(at), filter).unwrap()
+    }
+
+    fn append(&mut self, at: &str, bytes: &[u8]) {
+        let ranges = vec![ChangedRange {
+            offset: self.stat(at, &AttributeFilter::None).entry.length,
+            length: bytes.len() as u64,
+            crc: Some(crc(bytes)),
+        }];
+        let write = RangeChanges {
+            lease: None,
+            chunk: Some(self.seal("/chunks", bytes).unwrap()),
+            ranges,
+            length: None,
+        };
+        self.act(at, EditAction::Write(write)).unwrap();
+    }
+
+    /// Returns the age of the entry `at` in days, as a client sees it whose clock agrees with the leader's.
+    fn days_old(&self, at: &str) -> i64 {
+        let found = self.stat(at, &AttributeFilter::computed::<&str>(&[Computed::Age], []));
+        (self.wall_ms - found.arrived_ms(self.wall_ms)) / DAY_MS as i64
+    }
+
+    fn pass_days(&mut self, days: u64) {
+        self.wall_ms += (days * DAY_MS) as i64;
+        self.wait(days * DAY_MS);
+    }
+
+    fn rename(&mut self, from: &str, to: &str) {
+        let (from, to, replace) = (path(from), path(to), false);
+        self.run(ClientCommand::Rename { from, to, replace }).unwrap();
+    }
+}
+
+fn holding(name: &str, value: &str) -> AttributeChange {
+    AttributeChange::Set {
+        name: name.to_owned(),
+        value: value.into(),
+    }
+}
+
+#[test]
+fn an_append_ends_the_encoding_and_the_etag_unless_it_completes_a_copy() {
+    let mut world = World::new();
+    let is_encoded_after = |world: &mut World, bytes| {
+        world.append("/f", bytes);
+        world.stat("/f", &AttributeFilter::All).attribute(ENCODING).is_some()
+    };
+    world.reach(Feature::RewrittenObjects);
+    world.put("/f", b"pa").unwrap();
+    world.update("/f", vec![setting(ENCODING)]).unwrap();
+    assert!(is_encoded_after(&mut world, b"ck"), "older masters keep it");
+    world.reach(Feature::SafeDefaults);
+    world.update("/f", vec![holding("s3.etag", "ab 6 00000000")]).unwrap();
+    assert!(is_encoded_after(&mut world, b"ed"));
+    assert!(!is_encoded_after(&mut world, b"plain"));
+    // A copy begins at generation 0 again, where a gateway would trust the ETag if the length and the CRC happened to match.
+    assert_eq!(world.stat("/f", &AttributeFilter::All).attribute("s3.etag"), None);
+}
+
+#[test]
+fn public_access_passes_to_no_other_content_or_owner() {
+    const RECORD: &str = "\0hidden:s3.acl";
+    fn give(world: &mut World, owner: &str) {
+        let (owner, group) = (Some(owner.to_owned()), None);
+        world
+            .update("/f", vec![AttributeChange::Owner { owner, group }])
+            .unwrap();
+    }
+    let stays_public = |feature, change: fn(&mut World)| {
+        let mut world = World::new();
+        world.reach(feature);
+        world.put("/f", b"for everybody").unwrap();
+        let (owner, group) = (Some("ann".to_owned()), None);
+        let owned = AttributeChange::Owner { owner, group };
+        let public = vec![holding("s3.acl", "public-read"), holding(RECORD, "1/f"), owned];
+        world.update("/f", public).unwrap();
+        change(&mut world);
+        world.machine.check();
+        let found = world.stat("/f", &AttributeFilter::computed(&[Computed::Ordinary], [RECORD]));
+        assert_eq!(
+            found.attribute("s3.acl").is_some(),
+            found.attribute(RECORD) != Some(b"")
+        );
+        found.attribute("s3.acl").is_some()
+    };
+    let changes: [fn(&mut World); 4] = [
+        |world| drop(world.write("/f", b"salaries", Some(8)).unwrap()),
+        |world| drop(world.write("/f", b"x", None).unwrap()),
+        |world| world.append("/f", b"salaries"),
+        |world| give(world, "bob"),
+    ];
+    for change in changes {
+        assert!(!stays_public(Feature::SafeDefaults, change));
+        assert!(stays_public(Feature::RewrittenObjects, change), "older masters keep it");
+    }
+    assert!(stays_public(Feature::SafeDefaults, |world| give(world, "ann")));
+}
+
+#[test]
+fn the_age_of_a_file_counts_from_its_arrival_and_follows_no_wall_clock() {
+    let mut world = World::new();
+    world.reach(Feature::SafeDefaults);
+    world.run(mkdir("/d")).unwrap();
+    for at in ["/touched", "/written", "/moved", "/d/f"] {
+        world.put(at, b"x").unwrap();
+    }
+    world.pass_days(5);
+    world.write("/written", b"y", None).unwrap();
+    for at in ["/touched", "/written"] {
+        let mut long_ago = ChangeOptions::default();
+        long_ago.attributes.modified_ms = Some(1);
+        world.edit(at, EditAction::Update, long_ago).unwrap();
+    }
+    world.rename("/moved", "/d/moved");
+    world.pass_days(2);
+    world.rename("/d", "/e");
+    world.pass_days(1);
+    world.rename("/e/moved", "/moved");
+    world.wall_ms += 400 * DAY_MS as i64;
+    let ages = ["/touched", "/written", "/moved", "/e/f"].map(|at| world.days_old(at));
+    assert_eq!(ages, [8, 3, 0, 1]);
+}
+
+#[test]
+fn a_file_from_before_the_upgrade_keeps_its_age_until_it_is_moved() {
+    let mut world = World::new();
+    world.put("/v/f", b"x").unwrap();
+    world.pass_days(3);
+    world.reach(Feature::SafeDefaults);
+    assert_eq!(world.days_old("/v/f"), 3);
+    world.rename("/v", "/w");
+    world.pass_days(1);
+    assert_eq!(world.days_old("/w/f"), 1);
+}
+
+#[test]
+fn an_old_version_ages_from_the_moment_at_which_it_was_superseded() {
+    let mut world = World::ordinary();
+    world.reach(Feature::SafeDefaults);
+    world.put("/v/f", b"first").unwrap();
+    world.pass_days(9);
+    world.put("/v/f", b"second").unwrap();
+    world.pass_days(2);
+    let (_, oldest) = world.ids().pop().unwrap();
+    assert_eq!(world.days_old(world.stored_at("/v/f", oldest).as_str()), 2);
+}
+
+#[test]
+fn only_a_directory_that_nobody_has_asked_for_is_implicit() {
+    let mut world = World::new();
+    world.reach(Feature::SafeDefaults);
+    let parents = EditAction::Mkdir {
+        parents: true,
+        mode: 0o755,
+    };
+    world.act("/above/asked", parents.clone()).unwrap();
+    for at in ["/prefix", "/moved", "/noted", "/above/asked"] {
+        let mut implicit = ChangeOptions::default();
+        implicit.attributes.changes.push(AttributeChange::Implicit);
+        world.edit(at, parents.clone(), implicit).unwrap();
+    }
+    world.rename("/moved", "/renamed");
+    world.update("/noted", vec![setting("user.note")]).unwrap();
+    let filter = AttributeFilter::computed::<&str>(&[Computed::DirectoryUse], []);
+    for (at, expected) in [
+        ("/above", DirectoryUse::Implicit),
+        ("/prefix", DirectoryUse::Implicit),
+        ("/above/asked", DirectoryUse::Explicit),
+        ("/renamed", DirectoryUse::Explicit),
+        ("/noted", DirectoryUse::Configured),
+    ] {
+        assert_eq!(world.stat(at, &filter).directory_use(), expected, "{at}");
+    }
 }

@@ -8,8 +8,8 @@
 //! entry belongs in a tagged field of the envelope.
 
 use crate::messages::master::{
-    AttributeChange, AttributeFilter, ChangeOptions, InodeRevision, Metadata, PosixStat, VersionInfo, VersionState,
-    Versioning,
+    Age, AttributeChange, AttributeFilter, ChangeOptions, DirectoryUse, InodeRevision, Metadata, PosixStat,
+    VersionInfo, VersionState, Versioning,
 };
 use crate::messages::{decode, encode};
 use crate::permissions::ACL_ATTRIBUTES;
@@ -44,6 +44,10 @@ pub enum Computed {
     Ordinary,
     /// See [`Metadata::has_all_user_attributes`].
     UserAttributes,
+    /// See [`Metadata::arrived_ms`].
+    Age,
+    /// See [`Metadata::directory_use`].
+    DirectoryUse,
 }
 
 impl Computed {
@@ -57,6 +61,8 @@ impl Computed {
             Self::Versions => "\0versions",
             Self::Ordinary => "\0ordinary",
             Self::UserAttributes => "\0user",
+            Self::Age => "\0age",
+            Self::DirectoryUse => "\0directory-use",
         }
     }
 }
@@ -76,6 +82,10 @@ pub struct ComputedFields {
     pub versions: Option<VersionState>,
     /// Whether the attributes of [`Computed::UserAttributes`] were left out.
     pub omits_user_attributes: bool,
+    /// The value of [`Computed::Age`].
+    pub age: Option<Age>,
+    /// The value of [`Computed::DirectoryUse`].
+    pub directory_use: Option<DirectoryUse>,
 }
 
 impl ComputedFields {
@@ -89,6 +99,8 @@ impl ComputedFields {
             (Computed::Revision, self.revision.as_ref().map(encode)),
             (Computed::Versions, self.versions.as_ref().map(encode)),
             (Computed::UserAttributes, self.omits_user_attributes.then(Vec::new)),
+            (Computed::Age, self.age.as_ref().map(encode)),
+            (Computed::DirectoryUse, self.directory_use.as_ref().map(encode)),
         ];
         values
             .into_iter()
@@ -179,6 +191,26 @@ impl Metadata {
     #[must_use]
     pub fn has_all_user_attributes(&self) -> bool {
         self.attribute(Computed::UserAttributes.name()).is_none()
+    }
+
+    /// Returns when the entry got its path and its content, on a clock that shows `now_ms`. Unlike the modification time, this cannot
+    /// be set. Without a complete [`Computed::Age`], the time of the entry's last change counts too.
+    #[must_use]
+    pub fn arrived_ms(&self, now_ms: i64) -> i64 {
+        let age = self.attribute(Computed::Age.name());
+        let age: Age = age.and_then(|age| decode(age).ok()).unwrap_or_default();
+        match age.ms.map(|ms| now_ms.saturating_sub_unsigned(ms)) {
+            Some(arrived_ms) if age.is_complete => arrived_ms,
+            Some(moved_ms) => moved_ms.max(self.changed_ms),
+            None => self.changed_ms,
+        }
+    }
+
+    /// Returns why this directory exists, if [`Computed::DirectoryUse`] was asked for.
+    #[must_use]
+    pub fn directory_use(&self) -> DirectoryUse {
+        let value = self.attribute(Computed::DirectoryUse.name());
+        value.and_then(|value| decode(value).ok()).unwrap_or_default()
     }
 
     /// Sets the value that [`Self::posix`] returns.

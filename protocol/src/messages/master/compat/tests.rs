@@ -7,8 +7,8 @@ use crate::ids::{Ino, MasterId, RequestId, ServerId, SessionId, StateTime};
 use crate::keys::hex;
 use crate::messages::golden::samples::{entry, path, session};
 use crate::messages::master::{
-    Admin, AttributeFilter, Attributes, CommandFields, Computed, ComputedFields, Defaults, FileHandle, FileTime,
-    Freshness, InodeRevision, Located, LockRequest, Metadata, Op, PosixStat,
+    Admin, Age, AttributeFilter, Attributes, CommandFields, Computed, ComputedFields, Defaults, DirectoryUse,
+    FileHandle, FileTime, Freshness, InodeRevision, Located, LockRequest, Metadata, Op, PosixStat,
 };
 use crate::messages::{decode, encode};
 
@@ -227,6 +227,11 @@ fn computed_fields_keep_their_names_and_bytes() {
         posix: Some(posix),
         versions: None,
         omits_user_attributes: false,
+        age: Some(Age {
+            ms: Some(5),
+            is_complete: true,
+        }),
+        directory_use: Some(DirectoryUse::Configured),
         revision: Some(InodeRevision {
             ino: Ino(3),
             changed: 4,
@@ -242,7 +247,9 @@ fn computed_fields_keep_their_names_and_bytes() {
             "\0entries 0000000000000007",
             "\0holes 000000000000012c",
             "\0posix 0200020002000200",
-            "\0revision 030401"
+            "\0revision 030401",
+            "\0age 010501",
+            "\0directory-use 02"
         ]
     );
     let attributes = Attributes {
@@ -259,6 +266,10 @@ fn computed_fields_keep_their_names_and_bytes() {
     assert_eq!(
         (found.entries_stamp(), found.hole_bytes(), found.posix()),
         (Some(7), 300, Some(posix))
+    );
+    assert_eq!(
+        (found.arrived_ms(3), found.directory_use()),
+        (-2, DirectoryUse::Configured)
     );
     let filter = AttributeFilter::for_stat();
     assert!(filter.wants(Computed::Posix) && !filter.wants(Computed::Revision));

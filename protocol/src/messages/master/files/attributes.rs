@@ -90,6 +90,9 @@ pub enum AttributeChange {
         /// Whether it is the null version. The path must not have one yet.
         is_null: bool,
     },
+    /// If the edit creates a directory, makes that [`super::metadata::DirectoryUse::Implicit`]. This needs
+    /// [`crate::Feature::SafeDefaults`].
+    Implicit,
 }
 
 impl From<VersionChange> for AttributeChange {

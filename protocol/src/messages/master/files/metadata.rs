@@ -43,6 +43,27 @@ impl Metadata {
     }
 }
 
+/// How long an entry has had its path and its content. It is measured in state time, so no client and no wrong clock can increase it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Age {
+    /// The milliseconds since the entry was written, or since it or a directory above it got its name.
+    pub ms: Option<u64>,
+    /// Whether the entry itself is included. It is not if it predates feature level 6.
+    pub is_complete: bool,
+}
+
+/// Why a directory exists. This decides whether an object store may remove it once it is empty.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub enum DirectoryUse {
+    /// It was created only to hold something else.
+    #[default]
+    Implicit,
+    /// Somebody has created or moved the directory itself.
+    Explicit,
+    /// It has a storage policy, a snapshot schedule, versioning or a user's attributes.
+    Configured,
+}
+
 /// A page of a directory. It is shorter than asked for if the attributes fill a message.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MetadataPage {
