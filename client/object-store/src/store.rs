@@ -364,7 +364,8 @@ impl ObjectStore for GabionStore {
                 return onto_itself(to, may_replace);
             }
             if let Some(directory) = &missing_directory {
-                let (parents, options) = (DirOptions::default().parents(true), ChangeOptions::default());
+                let options = objects::implicit(&self.client, ChangeOptions::default()).await;
+                let (parents, options) = (DirOptions::default().parents(true), options.map_err(convert::generic)?);
                 self.names()
                     .create_dir(directory, parents, options)
                     .await

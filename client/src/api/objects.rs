@@ -1,11 +1,13 @@
 //! Files as objects: the conventions that the S3 gateway and `gabion-object-store` share, so that each reads what the
 //! other wrote.
 //!
-//! A bucket is a directory, and an object is a file below it, whose path from there on is its key. Directories come and
-//! go with the files in them. What an object has besides its bytes is kept in extended attributes, as UTF-8 text.
+//! A bucket is a directory, and an object is a file below it, whose path from there on is its key. Implicit directories
+//! come and go with the files in them. What an object has besides its bytes is kept in extended attributes, as UTF-8 text.
 
 use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
-use gabion_protocol::messages::master::{Edit, EditAction, FileTime, Mutation, MutationTimes, Op};
+use gabion_protocol::messages::master::{
+    Computed, DirectoryUse, Edit, EditAction, FileTime, Mutation, MutationTimes, Op,
+};
 
 use gabion_protocol::permissions::{ACCESS_ACL, DEFAULT_ACL, NewEntry, NewMode, Permissions};
 
@@ -110,8 +112,8 @@ pub fn path_of(root: &FsPath, key: &str) -> Result<FsPath, Error> {
     FsPath::parse(&format!("{root}/{key}")).map_err(|why| refuse(why.to_string()))
 }
 
-/// Removes the directories between the bucket `root` and the path `removed` that have become empty. One that has a
-/// marker, a quota, snapshots or permissions of its own stays: somebody wanted it for itself.
+/// Removes the directories between the bucket `root` and the path `removed` that have become empty. Only those are
+/// removed that were created for an object, and have no marker, snapshots, settings or permissions of their own.
 ///
 /// # Errors
 /// Any error of reaching the masters ([`Error`]).
@@ -167,13 +169,35 @@ pub async fn permissions_if_recreated(client: &Client, directory: &FsPath) -> Re
     Ok(above.for_new(kind, NewMode::decode(DirOptions::default().mode, kind)))
 }
 
+/// Returns `options` for the creation of a directory that goes away with its last object.
+///
+/// # Errors
+/// Any error of reaching the masters ([`Error`]).
+#[doc(hidden)]
+pub async fn implicit(client: &Client, mut options: ChangeOptions) -> Result<ChangeOptions, Error> {
+    // A client learns the feature level with its session.
+    client.state.masters.session().await?;
+    if client.is_known_at_level(gabion_protocol::Feature::SafeDefaults.level()) {
+        options.attributes.changes.push(crate::AttributeChange::Implicit);
+    }
+    Ok(options)
+}
+
+/// Returns the filter for what decides whether an empty directory may be removed.
+#[doc(hidden)]
+#[must_use]
+pub fn directory_filter() -> AttributeFilter {
+    let fields = [Computed::Revision, Computed::DirectoryUse];
+    AttributeFilter::computed(&fields, [DIRECTORY_MARKER, ACCESS_ACL, DEFAULT_ACL])
+}
+
 /// Removes `directory` unless it is in use, and returns whether it did.
 async fn remove_if_unused(client: &Client, directory: &FsPath, mut options: ChangeOptions) -> Result<bool, Error> {
     let names = client.at(Ino::ROOT).no_symlinks();
-    let marker = AttributeFilter::with_revision([DIRECTORY_MARKER, ACCESS_ACL, DEFAULT_ACL]);
-    let found = names.stat(directory, marker).await?;
+    let found = names.stat(directory, directory_filter()).await?;
     if !found.entry.is_directory()
         || found.entry.children > 0
+        || found.directory_use() != DirectoryUse::Implicit
         || found.attribute(DIRECTORY_MARKER).is_some()
         || client.quota(directory).await?.own.limits != QuotaLimits::default()
         || Permissions::of(&found) != permissions_if_recreated(client, directory).await?

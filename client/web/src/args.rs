@@ -33,6 +33,9 @@ pub(crate) struct Arguments {
     /// Private key of the certificate (PEM)
     #[arg(long, value_name = "FILE", requires = "tls_certificate")]
     pub(crate) tls_key: Option<PathBuf>,
+    /// Serve unencrypted HTTP to other machines, such as a proxy that serves HTTPS
+    #[arg(long)]
+    pub(crate) allow_http: bool,
     /// Directory on the cluster for sessions and links [default: /.web]
     #[arg(long, value_name = "DIRECTORY", value_parser = FsPath::parse)]
     pub(crate) state: Option<FsPath>,

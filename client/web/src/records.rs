@@ -221,12 +221,14 @@ impl Records {
     /// Deletes the expired records now and then.
     pub(crate) async fn sweep_periodically(&self) {
         loop {
+            // A console whose clock is ahead must not delete the sessions and links of the others.
+            let now_ms = self.client.agreed_time_ms().await.unwrap_or(i64::MIN);
             let mut walk = Walk::to_depth(self.client.clone(), self.directory.clone(), 2);
             while let Some(Ok((path, entry))) = walk.next().await {
                 // The directory may be one that holds other files too.
                 let filter = AttributeFilter::Named(vec![attribute()]);
                 if entry.is_file()
-                    && entry.modified_ms < wall_ms()
+                    && entry.modified_ms < now_ms
                     && self
                         .client
                         .at(Ino::ROOT)

@@ -1,5 +1,6 @@
 //! Assembles a console, and runs it.
 
+use std::io::{IsTerminal as _, Write as _};
 use std::sync::Arc;
 
 use gabion_client::terminal::Failure;
@@ -8,6 +9,7 @@ use gabion_protocol::https::{Acceptor, CertificateFiles};
 use gabion_protocol::output::{data, note};
 use gabion_protocol::{process, service};
 use parking_lot::Mutex;
+use tempfile::NamedTempFile;
 use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -37,6 +39,9 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         Some((certificate, key)) => Some(Acceptor::open(CertificateFiles { certificate, key }).await?),
         None => None,
     };
+    if tls.is_none() && !arguments.allow_http {
+        Failure::unless_loopback(address)?;
+    }
     // The masters hand out people's keys only over TLS.
     let config = arguments
         .cluster
@@ -53,6 +58,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         .clone()
         .map_or_else(|| default_state(&own.rights, origin.is_some()), Ok)?;
     let records = Records::new(client.clone(), state.clone(), &config.key);
+    let mut address_file = None;
     let (method, announcement) = match &origin {
         Some(origin) => {
             require_signing_in(&client, own.identity.role, &records, &state).await?;
@@ -67,10 +73,15 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         }
         None => {
             let (code, scheme) = (random_token(), if tls.is_some() { "https" } else { "http" });
-            let announcement = format!("{scheme}://{address}/welcome?code={code}\n");
+            let (mut announcement, mut which) = (format!("{scheme}://{address}/welcome?code={code}\n"), "this address");
+            // Anything but a terminal may be a log, whose readers must not get the code.
+            if !std::io::stdout().is_terminal() {
+                let file = address_file.insert(private_file(&announcement)?);
+                (announcement, which) = (format!("{}\n", file.path().display()), "the address in this file");
+            }
             if !arguments.quiet {
                 note(format_args!(
-                    "Open this address in a browser. It works once, and acts as {}:",
+                    "Open {which} in a browser. It works once, and acts as {}:",
                     own.identity
                 ));
             }
@@ -89,10 +100,18 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     });
     let sweeper = Arc::clone(&console);
     let _sweeping = AbortOnDropHandle::new(tokio::spawn(async move { sweeper.records.sweep_periodically().await }));
+    let _reporting = AbortOnDropHandle::new(tokio::spawn(client.report_clock_periodically()));
     data(&announcement).map_err(Failure::stdout)?;
     service::notify_ready();
     let stopped = server::run(console, listener, tls, process::stop_requested()).await;
     stopped.map_err(|error| Failure::local("wait for", "signals", &error))
+}
+
+/// Returns a temporary file with `text` that only its owner can read.
+fn private_file(text: &str) -> Result<NamedTempFile, Failure> {
+    let file = NamedTempFile::with_prefix("gabion-web-");
+    let written = file.and_then(|mut file| file.write_all(text.as_bytes()).map(|()| file));
+    written.map_err(|error| Failure::local("write", "a temporary file", &error))
 }
 
 /// Returns the directory for records. A key that serves only its own holder may be unable to write the usual one.

@@ -30,5 +30,5 @@ start_s3() {
   s3_url=http://$address:9000
   s3_key=$("$(binary gabion-s3)" keys add compare --json |
     python3 -c 'import json, sys; print("{access_key_id}:{secret_access_key}".format_map(json.load(sys.stdin)))')
-  start_daemon "$(binary gabion-s3)" --listen "$address:9000"
+  start_daemon "$(binary gabion-s3)" --listen "$address:9000" --allow-http
 }

@@ -163,21 +163,11 @@ fn a_change_runs_to_its_end_when_its_client_disconnects() {
 
 #[test]
 fn a_staged_object_that_a_killed_gateway_has_left_is_removed() {
-    let (cluster, s3) = start(&[]);
-    put(&s3, "/data/k", content::bytes(1, MIB));
-    let local = cluster.scratch("staged").join("old");
-    std::fs::create_dir_all(local.parent().unwrap()).unwrap();
-    std::fs::File::create(&local)
-        .unwrap()
-        .set_modified(std::time::UNIX_EPOCH)
-        .unwrap();
-    cluster.gabion().args(["touch", "/s3/.uploads/.staged-new"]).run().ok();
-    let upload = cluster
-        .gabion()
-        .args(["upload", "--preserve"])
-        .arg(&local)
-        .arg("/s3/.uploads/.staged-old");
-    cluster.assert_stored(upload.run());
+    let (cluster, _s3) = super::start_without_ages();
+    for name in ["/s3/.uploads/.staged-new", "/s3/.uploads/.staged-old"] {
+        cluster.gabion().args(["touch", name]).run().ok();
+    }
+    super::Attributes::new(&cluster).backdate("/s3/.uploads/.staged-old", 0);
     let _restarted = Gateway::start(&cluster, &[]);
     until("the old file is removed", DEADLINE, || {
         cluster.stat("/s3/.uploads/.staged-old").is_none().then_some(())

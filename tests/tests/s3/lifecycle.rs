@@ -3,23 +3,22 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use gabion_client::AttributeUpdate;
 use gabion_protocol::process::wall_ms;
 use gabion_tests::s3::Gateway;
-use gabion_tests::{DEADLINE, MIB, content, scaled, until, until_more};
+use gabion_tests::skip::skip;
+use gabion_tests::{DEADLINE, MIB, clock, content, released, scaled, until, until_more};
 use rustix::process::Signal;
 use serde_json::json;
 
-use super::{Attributes, begin_upload, complete, copy, get, put, put_part, start};
+use super::{
+    Attributes, begin_upload, complete, copy, get, put, put_part, set_versioning, start, start_alone,
+    start_without_ages,
+};
 
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 
 fn make_old(attributes: &Attributes<'_>, key: &str, days: i64) {
-    let update = AttributeUpdate {
-        modified_ms: Some(wall_ms() - days * DAY_MS),
-        ..AttributeUpdate::default()
-    };
-    attributes.update(&format!("/s3/data/{key}"), update);
+    attributes.backdate(&format!("/s3/data/{key}"), wall_ms() - days * DAY_MS);
 }
 
 fn put_rules(s3: &Gateway, rules: &[(&str, &str, &str)]) {
@@ -35,7 +34,7 @@ fn put_rules(s3: &Gateway, rules: &[(&str, &str, &str)]) {
 
 #[test]
 fn rules_select_by_age_date_prefix_tag_and_size() {
-    let (cluster, s3) = start(&[]);
+    let (cluster, s3) = start_without_ages();
     let attributes = Attributes::new(&cluster);
     let objects = [
         ("age/deep/old", 4, "", "x", false),
@@ -62,8 +61,13 @@ fn rules_select_by_age_date_prefix_tag_and_size() {
         let id = upload.split_once('=').unwrap().1;
         let earlier = format!("{:012x}{}", wall_ms() - days * DAY_MS, &id[12..]);
         let paths = [id, &earlier].map(|id| format!("/s3/.uploads/data/{id}"));
-        cluster.gabion().arg("mv").args(paths).run().ok();
+        cluster.gabion().arg("mv").args(&paths).run().ok();
+        attributes.backdate(&paths[1], wall_ms() - days * DAY_MS);
     }
+    // What is older than the upgrade keeps its age. Afterwards, no time that a client sets makes a file old.
+    released::finish_upgrade(&cluster);
+    put(&s3, "/data/age/arrived", "x");
+    make_old(&attributes, "age/arrived", 365);
     let days = "<Expiration><Days>2</Days></Expiration>";
     let abortion =
         "<AbortIncompleteMultipartUpload><DaysAfterInitiation>2</DaysAfterInitiation></AbortIncompleteMultipartUpload>";
@@ -95,9 +99,67 @@ fn rules_select_by_age_date_prefix_tag_and_size() {
     });
     assert_eq!(uploads(), ["age/new-upload", "elsewhere"]);
     let kept = objects.iter().filter(|object| object.4).map(|object| object.0);
+    let kept = ["age/arrived"].into_iter().chain(kept);
     assert_eq!(get(&s3, "/data").all("Key"), Vec::from_iter(kept));
-    assert_eq!(get(&s3, "/backup").all("Key").len(), objects.len());
-    assert_eq!(cluster.names("/s3/data/age"), ["young"]);
+    assert_eq!(get(&s3, "/backup").all("Key").len(), objects.len() + 1);
+    assert_eq!(cluster.names("/s3/data/age"), ["arrived", "young"]);
+}
+
+#[test]
+fn a_gateway_whose_clock_is_ahead_removes_nothing_early_and_health_names_it() {
+    if let Some(why) = clock::missing() {
+        skip(
+            "a_gateway_whose_clock_is_ahead_removes_nothing_early_and_health_names_it",
+            &why,
+        );
+        return;
+    }
+    let (cluster, s3) = start_alone(&[]);
+    set_versioning(&s3, "Enabled").ok();
+    for key in ["report", "report", "dated", "was-due"] {
+        put(&s3, &format!("/data/{key}"), "x");
+    }
+    begin_upload(&s3, "/data/upload");
+    let month = "<Expiration><Days>30</Days></Expiration>\
+                 <NoncurrentVersionExpiration><NoncurrentDays>30</NoncurrentDays></NoncurrentVersionExpiration>\
+                 <AbortIncompleteMultipartUpload><DaysAfterInitiation>30</DaysAfterInitiation></AbortIncompleteMultipartUpload>";
+    let in_days = |days| {
+        let time = jiff::Timestamp::from_millisecond((wall_ms() / DAY_MS + days) * DAY_MS).unwrap();
+        format!("<Expiration><Date>{time}</Date></Expiration>")
+    };
+    put_rules(
+        &s3,
+        &[
+            ("Enabled", "", month),
+            ("Enabled", "<Prefix>dated</Prefix>", &in_days(9)),
+            ("Enabled", "<Prefix>was-due</Prefix>", &in_days(-9)),
+        ],
+    );
+
+    let variables = clock::wrong_by("+40d")
+        .into_iter()
+        .map(|(name, value)| format!("{name}={value} "));
+    let (wrapper, program) = (cluster.path().join("s3-ahead"), cluster.program("gabion-s3"));
+    let script = format!(
+        "#!/bin/sh\n{}exec {} \"$@\"\n",
+        String::from_iter(variables),
+        program.display()
+    );
+    // A file that this process had open for writing could still be busy in the child of another test.
+    let installed = std::process::Command::new("sh")
+        .args(["-c", r#"printf %s "$1" >"$2" && chmod +x "$2""#, "sh", &script])
+        .arg(&wrapper)
+        .status();
+    assert!(installed.unwrap().success());
+    let ahead = Gateway::start_program(&cluster, &wrapper, &[]);
+    until("the pass has ended", DEADLINE, || {
+        ahead.process.log().contains("removed expired objects").then_some(())
+    });
+    let finding = cluster.await_finding("CLOCK_WRONG", 8);
+    assert!(finding.to_string().contains("40 days ahead"), "{finding}");
+    assert_eq!(get(&s3, "/data").all("Key"), ["dated", "report"]);
+    assert_eq!(get(&s3, "/data?versions&prefix=report").all("VersionId").len(), 2);
+    assert_eq!(get(&s3, "/data?uploads").all("Key"), ["upload"]);
 }
 
 #[test]
@@ -162,7 +224,7 @@ fn put_old_objects(s3: &Gateway, attributes: &Attributes<'_>, numbers: Range<u64
 #[test]
 fn an_object_that_is_replaced_after_it_was_chosen_stays() {
     const BATCH: u64 = 200;
-    let (cluster, s3) = start(&[]);
+    let (cluster, s3) = start_without_ages();
     let attributes = Attributes::new(&cluster);
     put_rules(&s3, &[("Enabled", "", "<Expiration><Days>1</Days></Expiration>")]);
     let gateways = [(); 2].map(|()| Gateway::start(&cluster, &["--lifecycle-interval", "1s"]));

@@ -31,7 +31,7 @@ mod version_model;
 mod versions;
 
 use gabion_client::{At, AttributeFilter, AttributeUpdate, ChangeOptions, Client, Config, Ino, Settings};
-use gabion_protocol::messages::master::{Edit, EditAction};
+use gabion_protocol::messages::master::{Edit, EditAction, FileTime, MutationTimes};
 use gabion_tests::Cluster;
 use gabion_tests::cluster::Borrowed;
 use gabion_tests::cluster::fs_path;
@@ -53,6 +53,16 @@ fn start(arguments: &[&str]) -> (Borrowed, Gateway) {
 fn start_alone(arguments: &[&str]) -> (Cluster, Gateway) {
     let cluster = Cluster::plan().masters(1).chunkservers(3).start();
     let s3 = Gateway::start(&cluster, arguments);
+    s3.create_bucket("data");
+    (cluster, s3)
+}
+
+/// As [`start_alone`], at the last feature level at which the masters record no ages. Only there can a test
+/// [backdate](Attributes::backdate) a file.
+fn start_without_ages() -> (Cluster, Gateway) {
+    let plan = Cluster::plan().masters(1).chunkservers(3);
+    let cluster = plan.master_tables("[cluster]\nlevel = 5").start();
+    let s3 = Gateway::start(&cluster, &[]);
     s3.create_bucket("data");
     (cluster, s3)
 }
@@ -177,23 +187,38 @@ impl<'a> Attributes<'a> {
     fn link(&self, from: &str, to: &str) {
         let found = self.0.block_on(self.1.stat(&fs_path(from), AttributeFilter::None));
         let file = found.unwrap().entry.ino;
-        self.edit(to, EditAction::HardLink { file });
+        self.edit(to, EditAction::HardLink { file }, None);
     }
 
     /// Swaps two names in one step.
     fn exchange(&self, first: &str, second: &str) {
         let (other_base, other) = (Ino::ROOT, fs_path(second));
-        self.edit(first, EditAction::Exchange { other_base, other });
+        self.edit(first, EditAction::Exchange { other_base, other }, None);
     }
 
-    fn edit(&self, path: &str, action: EditAction) {
+    /// Sets the times of the last modification and of the last change, as a mount with a wrong clock would.
+    fn backdate(&self, path: &str, ms: i64) {
+        let now = FileTime::from_ms(ms);
+        let (modified, accessed) = (Some(now), None);
+        self.edit(
+            path,
+            EditAction::Update,
+            Some(MutationTimes {
+                now,
+                modified,
+                accessed,
+            }),
+        );
+    }
+
+    fn edit(&self, path: &str, action: EditAction, times: Option<MutationTimes>) {
         let edit = Edit {
             base: Ino::ROOT,
             path: fs_path(path),
             action,
             options: ChangeOptions::default(),
         };
-        self.0.block_on(self.2.mutate(edit, None)).unwrap();
+        self.0.block_on(self.2.mutate(edit, times)).unwrap();
     }
 
     fn update(&self, path: &str, attributes: AttributeUpdate) {

@@ -1,10 +1,12 @@
 //! Buckets and single objects.
 
+use gabion_client::{AttributeChange, AttributeUpdate};
+use gabion_protocol::permissions::DEFAULT_ACL;
 use gabion_tests::mount::Mount;
 use gabion_tests::s3::Gateway;
 use gabion_tests::{KIB, MIB, content};
 
-use super::{admitted, begin_upload, copy, delete_many, get, in_chunks, put, raw, start};
+use super::{admitted, begin_upload, copy, delete_many, get, in_chunks, put, raw, start, start_alone};
 
 #[test]
 fn objects_are_files_and_an_etag_never_outlives_its_bytes() {
@@ -306,24 +308,28 @@ fn a_full_bucket_refuses_without_inviting_a_retry() {
 }
 
 #[test]
-fn an_object_keeps_its_encoding_until_a_mount_rewrites_it() {
+fn an_object_keeps_its_encoding_and_its_public_access_until_a_mount_writes_it() {
     if !gabion_tests::mount::is_possible(&[]) {
         return;
     }
-    let (cluster, s3) = start(&[]);
+    let (cluster, s3) = start(&["--allow-anonymous"]);
     let mount = Mount::start(&cluster, &[]);
     for (key, script, encoding) in [
         ("a", "echo plain > a", ""),
         ("b", "printf p | dd of=b conv=notrunc", ""),
         ("c", "echo plain > source; cp source c", ""),
-        ("d", "cat d; echo more | gzip >> d", "gzip"),
+        ("d", "cat d; echo plain >> d", ""),
+        ("e", "cat e; touch e; chmod 600 e", "gzip"),
     ] {
         let path = &format!("/data/{key}");
         let request = s3
             .request("PUT", path)
             .body("packed")
             .header("content-type", "text/css");
-        request.header("content-encoding", "gzip").ok();
+        request
+            .header("content-encoding", "gzip")
+            .header("x-amz-acl", "public-read")
+            .ok();
         mount.shell(&format!("cd s3/data; {script}")).run().ok();
         let found = get(&s3, path);
         assert_eq!(
@@ -331,5 +337,40 @@ fn an_object_keeps_its_encoding_until_a_mount_rewrites_it() {
             [encoding, "text/css"],
             "{script}"
         );
+        let is_public = get(&s3, &format!("{path}?acl")).text().contains("AllUsers");
+        assert_eq!(is_public, !encoding.is_empty(), "{script}");
     }
+}
+
+#[test]
+fn only_directories_that_were_created_for_objects_go_with_them() {
+    let (cluster, s3) = start_alone(&[]);
+    let operate = |line: &str| cluster.operator().args(line.split(' ')).run().ok();
+    operate("mkdir /s3/data/inbox");
+    let keys = ["inbox/deep/k", "fast/k", "plain/deep/k"];
+    for key in keys {
+        put(&s3, &format!("/data/{key}"), "x");
+    }
+    operate("storage set /s3/data/fast --class ssd");
+    for key in keys {
+        s3.request("DELETE", &format!("/data/{key}")).ok();
+    }
+    assert_eq!(cluster.names("/s3/data"), ["fast", "inbox"]);
+    assert!(cluster.names("/s3/data/inbox").is_empty());
+    s3.request("PUT", "/data/fast").fails(400, "InvalidRequest");
+}
+
+#[test]
+fn a_new_bucket_is_closed_to_the_users_of_mounts_unless_a_default_acl_opens_it() {
+    let (cluster, s3) = start_alone(&[]);
+    put(&s3, "/data/d/k", "x");
+    let mode = |path| cluster.stat(path).unwrap().mode;
+    let paths = ["/s3/data", "/s3/.uploads", "/s3/data/d", "/s3/data/d/k"];
+    assert_eq!(paths.map(mode), [0o700, 0o700, 0o755, 0o644]);
+    let (name, value) = (DEFAULT_ACL.to_owned(), "user::rwx,group::r-x,other::---".into());
+    let mut update = AttributeUpdate::default();
+    update.changes.push(AttributeChange::Set { name, value });
+    super::Attributes::new(&cluster).update("/s3", update);
+    s3.create_bucket("shared");
+    assert_eq!(mode("/s3/shared"), 0o750);
 }

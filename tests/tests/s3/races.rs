@@ -4,7 +4,6 @@ use std::array::from_fn;
 use std::sync::Barrier;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use gabion_client::AttributeUpdate;
 use gabion_tests::cluster::Borrowed;
 use gabion_tests::s3::{Gateway, Request};
 use gabion_tests::{DEADLINE, KIB, MIB, content, scaled, until};
@@ -204,19 +203,12 @@ fn deleting_a_bucket_spares_the_uploads_of_its_successor() {
 
 #[test]
 fn an_upload_whose_part_was_acknowledged_is_not_removed_as_idle() {
-    let (cluster, s3) = start(&[]);
+    let (cluster, s3) = super::start_without_ages();
     let files = Attributes::new(&cluster);
     let mut uploads = Vec::from_iter((0..scaled(60, 1000)).map(|_| begin_upload(&s3, "/data/k")));
     uploads.sort();
     for upload in &uploads {
-        let long_ago = AttributeUpdate {
-            modified_ms: Some(1),
-            ..AttributeUpdate::default()
-        };
-        files.update(
-            &format!("/s3/.uploads/data/{}", upload.split_once('=').unwrap().1),
-            long_ago,
-        );
+        files.backdate(&format!("/s3/.uploads/data/{}", upload.split_once('=').unwrap().1), 1);
     }
     let exists = |upload: &str| s3.request("GET", upload).send().status == 200;
     // The new gateway lists the idle uploads, and then removes them in order. The parts arrive in the opposite order.

@@ -52,6 +52,31 @@ fn version_2_allows_only_what_was_signed() {
 }
 
 #[test]
+fn a_presigned_listing_shows_only_the_prefix_that_was_signed() {
+    let (_cluster, s3) = start(&[]);
+    for key in ["ann/invoice", "bob/dismissal"] {
+        put(&s3, &format!("/data/{key}"), "");
+    }
+    // Version 2 has the same signature for every prefix.
+    for target in ["/data", "/data?list-type=2", "/data?versions", "/data?uploads", "/"] {
+        s3.request("GET", target).presigned_2(60).fails(403, "AccessDenied");
+        s3.request("GET", target).version_2().ok();
+    }
+    let signed = s3.request("GET", "/data?prefix=ann").presigned_head(60);
+    assert_eq!(raw(&s3, &signed).ok().all("Key"), ["ann/invoice"]);
+    raw(&s3, &signed.replace("prefix=ann", "prefix=bob")).fails(403, "SignatureDoesNotMatch");
+}
+
+#[test]
+fn a_gateway_prints_no_secret_key() {
+    let (_cluster, s3) = start(&[]);
+    let log = until("the gateway has printed everything", DEADLINE, || {
+        Some(s3.process.log()).filter(|log| log.contains("gabion serve s3 keys show gabion"))
+    });
+    assert!(!log.contains(&s3.key.secret), "{log}");
+}
+
+#[test]
 fn a_header_of_version_2_cannot_be_used_for_another_operation() {
     let (_cluster, s3) = start(&[]);
     put(&s3, "/data/k", "secret");

@@ -23,13 +23,21 @@ async function put(path, content) {
   await gabion("upload", "--force", "--parents", "content", path);
 }
 
-/** Starts a console, and returns its process with the first line that it has printed. */
+/** Starts a console, and returns its process with the first line that it has printed, or the address in the file which that line names. */
 async function startConsole(...options) {
   const words = ["--pdeathsig", "KILL", GABION, "serve", "web", "--listen", CONSOLE_ADDRESS, "--key-file", WEB_KEY_FILE, ...options];
   const child = spawn("setpriv", words, { stdio: ["ignore", "pipe", "inherit"] });
   const ended = once(child, "exit");
-  const [line] = await Promise.race([once(readline.createInterface(child.stdout), "line"), ended]);
+  let [line] = await Promise.race([once(readline.createInterface(child.stdout), "line"), ended]);
   assert.equal(typeof line, "string", "the console has not started");
+  if (line.startsWith("/")) {
+    const file = line;
+    assert.equal(fs.statSync(file).mode & 0o777, 0o600);
+    line = fs.readFileSync(file, "utf8").trim();
+    fs.rmSync(file);
+  } else {
+    assert.ok(!line.includes("code="), "the code is in the console's output");
+  }
   return { line, kill: () => child.kill("SIGKILL") && ended };
 }
 

@@ -22,12 +22,12 @@ Each subdirectory of --root is a bucket, and each file in a bucket is an object.
 number of gateways for the same directory.
 
 Examples:
-  # Serve /s3 on localhost only, and print settings for S3 clients
+  # Serve /s3 on localhost only
   gabion serve s3
-  # Accept connections from other machines too
-  gabion serve s3 --listen 0.0.0.0:9000
-  # Serve HTTPS, and let bucket policies and ACLs make objects public
-  gabion serve s3 --tls-certificate s3.crt --tls-key s3.key --allow-anonymous
+  # Serve HTTPS to other machines too
+  gabion serve s3 --listen 0.0.0.0:9000 --tls-certificate s3.crt --tls-key s3.key
+  # Let bucket policies and ACLs make objects public
+  gabion serve s3 --allow-anonymous
   # Serve the buckets in another directory
   gabion serve s3 --root /projects/buckets")]
 pub(crate) struct Arguments {
@@ -50,6 +50,9 @@ pub(crate) struct Serve {
     /// Private key of the certificate (PEM)
     #[arg(long, value_name = "FILE", requires = "tls_certificate")]
     pub(crate) tls_key: Option<PathBuf>,
+    /// Serve unencrypted HTTP to other machines
+    #[arg(long)]
+    pub(crate) allow_http: bool,
     /// Accept X-Forwarded-For and X-Forwarded-Proto from these addresses or networks
     #[arg(long, value_name = "CIDR,…", value_delimiter = ',')]
     pub(crate) trusted_proxy: Vec<Network>,
@@ -86,7 +89,7 @@ pub(crate) struct Serve {
     /// Minimum size of each part of a multipart upload, except the last
     #[arg(long, value_name = "SIZE", default_value = "5MiB")]
     pub(crate) min_part_size: Size,
-    /// Print only the endpoint, without the secret key; use this if the output goes to a log
+    /// Print only the endpoint
     #[arg(short, long)]
     pub(crate) quiet: bool,
 }

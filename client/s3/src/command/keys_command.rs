@@ -172,11 +172,11 @@ fn in_single_quotes(text: &str) -> String {
 }
 
 /// What an S3 client must be told.
-pub(crate) struct ClientSettings<'a> {
-    pub(crate) endpoint: &'a str,
-    pub(crate) region: &'a str,
-    pub(crate) name: &'a str,
-    pub(crate) secret: &'a str,
+struct ClientSettings<'a> {
+    endpoint: &'a str,
+    region: &'a str,
+    name: &'a str,
+    secret: &'a str,
 }
 
 impl ClientSettings<'_> {
@@ -196,7 +196,7 @@ export AWS_ACCESS_KEY_ID={name} AWS_SECRET_ACCESS_KEY='{secret}'"
     }
 
     /// Returns the key, and what to paste for aws, rclone and boto3.
-    pub(crate) fn all(&self) -> String {
+    fn all(&self) -> String {
         let Self {
             endpoint,
             region,

@@ -17,7 +17,6 @@ use tokio::net::TcpListener;
 use crate::access::adoption;
 use crate::access::keys::{AccessKey, KeyStore};
 use crate::command::args::{Common, Serve};
-use crate::command::keys_command::ClientSettings;
 use crate::command::secrets;
 use crate::http::address::Domain;
 use crate::http::server::Server;
@@ -53,13 +52,21 @@ pub(crate) async fn run(common: &Common, serve: Serve, stop: BoxFuture<'_, io::R
     let cannot_listen = |error| cannot_listen(&serve.listen, &error);
     let listener = TcpListener::bind(&serve.listen).await.map_err(cannot_listen)?;
     let address = listener.local_addr().map_err(cannot_listen)?;
+    if tls.is_none() && !serve.allow_http {
+        Failure::unless_loopback(address)?;
+    }
 
     let clients = try_join_all((0..budget.clients).map(|_| Client::connect(config.clone()))).await?;
     let store = Arc::new(Store::open(clients, &common.root).await?);
     let keys = KeyStore::new(store.client().clone(), &store.root)?;
-    let first_key = first_key(&keys, &serve.access_key_id, chosen_secret).await?;
+    let has_first_key = first_key(&keys, &serve.access_key_id, chosen_secret).await?;
     adoption::start(Arc::clone(&store), keys.clone()).await;
-    announce(common, &serve, address, first_key, &store).await?;
+    // The gateway's own key may be limited to reading, and the copy of a mirror cannot be changed.
+    if let Err(error) = store.close_uploads().await {
+        tracing::info!(%error, "cannot make the directory of uploads private");
+    }
+    announce(common, &serve, address, has_first_key, &store).await?;
+    tokio::spawn(store.client().clone().report_clock_periodically());
 
     let removal = if serve.now { Removal::ForGood } else { Removal::ToTrash };
     let settings = Arc::new(SettingsCache::new(Arc::clone(&store)));
@@ -113,8 +120,8 @@ fn cannot_listen(address: &str, error: &io::Error) -> Failure {
     }
 }
 
-/// Creates the key `name` if there have never been keys, and returns it if it exists.
-async fn first_key(keys: &KeyStore, name: &str, chosen_secret: Option<String>) -> Result<Option<AccessKey>, Error> {
+/// Creates the key `name` if there have never been keys, and returns whether it exists.
+async fn first_key(keys: &KeyStore, name: &str, chosen_secret: Option<String>) -> Result<bool, Error> {
     keys.initialize(&AccessKey::new(name, chosen_secret.clone())?).await?;
     let stored = store::optional(keys.find(name).await)?;
     if chosen_secret.is_some() && chosen_secret.as_ref() != stored.as_ref().map(|key| &key.secret) {
@@ -124,7 +131,7 @@ async fn first_key(keys: &KeyStore, name: &str, chosen_secret: Option<String>) -
              change keys with `gabion serve s3 keys`"
         );
     }
-    Ok(stored)
+    Ok(stored.is_some())
 }
 
 /// Returns the line that lists the buckets whose policy or ACL allows something to everyone.
@@ -145,12 +152,13 @@ async fn public_buckets(store: &Store) -> Result<String, Error> {
     ))
 }
 
-/// Prints the endpoint, which tells scripts that the gateway is ready, what is public, and the settings for clients.
+/// Prints the endpoint, which tells scripts that the gateway is ready, and what is public. The output may go to a log, so it
+/// never has a secret key.
 async fn announce(
     common: &Common,
     serve: &Serve,
     mut address: SocketAddr,
-    first_key: Option<AccessKey>,
+    has_first_key: bool,
     store: &Store,
 ) -> Result<(), Failure> {
     let public = match serve.allow_anonymous {
@@ -158,9 +166,6 @@ async fn announce(
         false => None,
     };
     let has_tls = serve.tls_certificate.is_some();
-    if !address.ip().is_loopback() && !has_tls && serve.trusted_proxy.is_empty() {
-        tracing::warn!(%address, "serving unencrypted HTTP; use --tls-certificate or a TLS proxy unless you trust the network");
-    }
     if address.ip().is_unspecified() {
         address.set_ip(Ipv4Addr::LOCALHOST.into());
     }
@@ -170,15 +175,10 @@ async fn announce(
     public.map(|line| output.line(&line)).transpose()?;
     if !serve.quiet {
         output.line(&format!("Buckets:     the directories in {}", common.root))?;
-        output.line(&match first_key {
-            Some(key) => ClientSettings {
-                endpoint: &endpoint,
-                region: common.region_name(),
-                name: &key.name,
-                secret: &key.secret,
-            }
-            .all(),
-            None => "Access keys: see `gabion serve s3 keys --help`".to_owned(),
+        let (root, name) = (&common.root, &serve.access_key_id);
+        output.line(&match has_first_key {
+            true => format!("Access key:  gabion serve s3 keys show {name} --root {root} --endpoint {endpoint}"),
+            false => "Access keys: see `gabion serve s3 keys --help`".to_owned(),
         })?;
     }
     output.flush()

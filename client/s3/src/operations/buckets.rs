@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures_util::TryStreamExt as _;
 use gabion_client::{AttributeChange, AttributeFilter, DirOptions, KeyQuery, Metadata};
 use gabion_protocol::access::s3::{CREATED, POLICY};
+use gabion_protocol::permissions::NewMode;
 use gabion_protocol::process::wall_ms;
 use hyper::header::LOCATION;
 use hyper::{HeaderMap, StatusCode};
@@ -24,7 +25,7 @@ use crate::operations::{configuration, listing, versioning};
 use crate::pipeline::verified::Verified;
 use crate::settings::{DEFAULT_OWNERSHIP, Kind, Stored};
 use crate::store::empty_directories::{self, WithSettings};
-use crate::store::{self, Bucket, uploads};
+use crate::store::{self, Bucket, PRIVATE_MODE, uploads};
 
 /// The most buckets in one answer, as in S3.
 const PAGE_BUCKETS_MAX: i32 = 10_000;
@@ -71,9 +72,14 @@ pub(crate) async fn create_directory(
     }
     changes.extend(versioning);
     let change = store::change(None, changes);
+    // Objects get the usual modes, so this one decides who can read them through a mount. A default ACL overrides it like a umask.
+    let mode = match bucket.client.supports_permissions().await.map_err(from_cluster)? {
+        true => NewMode::masked(0o777, !PRIVATE_MODE).encode(),
+        false => PRIVATE_MODE,
+    };
     match bucket
         .names()
-        .create_dir(&bucket.path, DirOptions::default(), change)
+        .create_dir(&bucket.path, DirOptions::default().mode(mode), change)
         .await
     {
         Err(error) if error.is_already_exists() => Err(match bucket.lookup(&bucket.path).await? {

@@ -246,14 +246,12 @@ async fn copy_to_itself(
 ) -> S3Result<Option<Metadata>> {
     let unchanged = Some(Precondition::Version(found.version()));
     let object = destination.object;
-    let is_same = |current: &Metadata| {
-        let ordinary = current
-            .attributes
-            .extended
-            .iter()
-            .filter(|(name, _)| !name.contains('\0'));
-        current.version() == found.version() && ordinary.eq(&found.attributes.extended)
+    let ordinary = |file: &Metadata| {
+        let mut all = file.attributes.extended.clone();
+        all.retain(|(name, _)| !name.contains('\0'));
+        all
     };
+    let is_same = |current: &Metadata| current.version() == found.version() && ordinary(current) == ordinary(found);
     let Some(current) = object.inspect().await?.filter(is_same) else {
         return Ok(None);
     };

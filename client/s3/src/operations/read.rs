@@ -68,6 +68,7 @@ pub(crate) async fn find_allowed(
     let find = async {
         let mut bucket = store.bucket(&rights.bucket)?;
         bucket.is_versioned = rights.settings.is_versioned();
+        bucket.needs_ages = rights.settings.lifecycle.expires_objects();
         let object = bucket.readable(key, version).await?;
         for _ in 0..ATTEMPTS_MAX {
             let (reader, found) = match need {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use gabion_client::on_behalf_of;
 use gabion_protocol::process::{monotonic, wall_ms};
 use hyper::Method;
-use hyper::header::{REFERER, USER_AGENT};
+use hyper::header::{AUTHORIZATION, REFERER, USER_AGENT};
 use hyper::http::request::Parts;
 use parking_lot::Mutex;
 use s3s::path::S3Path;
@@ -81,6 +81,9 @@ impl Dispatcher {
             Signing::Version2(claim) => {
                 let key = self.key(&claim.access_key).await?;
                 claim.verify(&key.secret)?;
+                if !head.headers.contains_key(AUTHORIZATION) {
+                    routes::find(&head, &self.domain.path(&head)?)?.check_url_of_version_2()?;
+                }
                 (Some(key), Signature::of_change(&head, &claim.signature))
             }
             Signing::Version4(claim) => {

@@ -50,6 +50,19 @@ pub(crate) struct Route {
 }
 
 impl Route {
+    /// Refuses a listing of keys or buckets. A signature of version 2 does not cover the prefix, so the holder of the URL could choose
+    /// any other.
+    pub(crate) fn check_url_of_version_2(&self) -> S3Result {
+        match self.name.starts_with("List") && self.resource != Resource::Object {
+            true => Err(s3_error!(
+                AccessDenied,
+                "A presigned listing needs a signature of version 4, because version 2 does not cover the prefix. In boto3, \
+                 set Config(signature_version=\"s3v4\")."
+            )),
+            false => Ok(()),
+        }
+    }
+
     /// Returns the version that `uri` names. Fails rather than act on another version than the client means.
     pub(crate) fn version(&self, uri: &Uri) -> S3Result<Option<NamedId>> {
         let mut named =

@@ -6,11 +6,12 @@ use gabion_client::objects::DIRECTORY_MARKER;
 use gabion_client::{
     AttributeChange, AttributeFilter, Error, ErrorCode, FsPath, Ino, KeyQuery, Precondition, QuotaLimits,
 };
-use gabion_protocol::permissions::{ACCESS_ACL, DEFAULT_ACL, Permissions};
+use gabion_protocol::messages::master::DirectoryUse;
+use gabion_protocol::permissions::Permissions;
 
 use crate::store::{self, Bucket};
 
-/// What happens to an empty directory that has a quota, or that someone has made private.
+/// What happens to an empty directory that has a quota or other settings, or that someone has made private.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WithSettings {
     Keep,
@@ -48,8 +49,7 @@ pub(crate) async fn remove(
             ancestors.push((path, first.entry.ino));
             continue;
         }
-        let filter = AttributeFilter::with_revision([DIRECTORY_MARKER, ACCESS_ACL, DEFAULT_ACL]);
-        let found = store::optional(names.stat(path, filter).await)?;
+        let found = store::optional(names.stat(path, objects::directory_filter()).await)?;
         // Another client may have removed or replaced the directory first.
         let Some(found) = found.filter(|found| found.entry.ino == *ino) else {
             ancestors.pop();
@@ -57,6 +57,9 @@ pub(crate) async fn remove(
         };
         if found.attribute(DIRECTORY_MARKER).is_some() && *path != bucket.path {
             return Ok(Some(format!("{:?} exists", path.as_str())));
+        }
+        if with_settings == WithSettings::Keep && found.directory_use() == DirectoryUse::Configured {
+            return Ok(Some(format!("the directory {:?} has settings", path.as_str())));
         }
         if with_settings == WithSettings::Keep
             && store::optional(bucket.client.quota(path).await)?

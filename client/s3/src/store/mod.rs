@@ -19,7 +19,9 @@ use gabion_client::{
     At, AttributeChange, AttributeFilter, AttributeUpdate, ChangeOptions, Client, DirOptions, Error, ErrorCode,
     FileReader, FsPath, Ino, Metadata, Precondition,
 };
+use gabion_protocol::Feature;
 use gabion_protocol::limits::LIST_PAGE_MAX;
+use gabion_protocol::messages::master::Computed;
 use gabion_protocol::process::monotonic;
 use parking_lot::Mutex;
 use s3s::{S3Error, S3Result, s3_error};
@@ -36,6 +38,9 @@ use crate::store::rotation::Rotation;
 
 /// Begins the name of a file in the directory of uploads that is about to become an object. No bucket's name begins so.
 pub(crate) const STAGED_PREFIX: &str = ".staged-";
+
+/// The mode of a directory that only its owner can enter through a mount.
+pub(crate) const PRIVATE_MODE: u32 = 0o700;
 
 /// How often a request reads and then tries a conditional change, while other clients keep changing what it has read.
 pub(crate) const ATTEMPTS_MAX: usize = 100;
@@ -70,6 +75,8 @@ pub(crate) struct Bucket {
     pub(crate) allowed_by: Option<Arc<Settings>>,
     /// Whether its settings say that versioning is enabled or suspended.
     pub(crate) is_versioned: bool,
+    /// Whether its objects are read with their age, which costs the masters a row for each directory above them.
+    pub(crate) needs_ages: bool,
 }
 
 /// The place of an object, which need not exist.
@@ -124,6 +131,21 @@ impl Store {
         Ok(*self.encrypted.get(|_| true, read).await.map_err(from_cluster)?)
     }
 
+    /// Closes the directory of uploads to the users of mounts, because objects of private buckets are staged there.
+    pub(crate) async fn close_uploads(&self) -> Result<(), Error> {
+        let (names, path) = (
+            self.client().at(Ino::ROOT).no_symlinks(),
+            self.root.join(objects::UPLOADS)?,
+        );
+        let found = optional(names.stat(&path, AttributeFilter::None).await)?;
+        if found.is_none_or(|found| found.entry.mode & 0o777 != PRIVATE_MODE) {
+            let (options, mut change) = (DirOptions::default().parents(true), change(None, Vec::new()));
+            change.attributes.mode = Some(PRIVATE_MODE);
+            names.create_dir(&path, options, change).await?;
+        }
+        Ok(())
+    }
+
     /// Returns the directory of all multipart uploads. No bucket can have its name.
     pub(crate) fn uploads(&self) -> S3Result<FsPath> {
         child(&self.root, objects::UPLOADS)
@@ -141,6 +163,7 @@ impl Store {
             stamps: Arc::clone(&self.stamps),
             allowed_by: None,
             is_versioned: false,
+            needs_ages: false,
         })
     }
 }
@@ -203,6 +226,9 @@ impl Bucket {
     /// Returns the filter for everything that describes an object.
     fn all_attributes(&self) -> AttributeFilter {
         match self.is_versioned {
+            _ if self.needs_ages && self.client.is_known_at_level(Feature::SafeDefaults.level()) => {
+                AttributeFilter::computed::<&str>(&[Computed::Ordinary, Computed::Versions, Computed::Age], [])
+            }
             true => AttributeFilter::all_with_versions(),
             false => AttributeFilter::All,
         }
@@ -271,9 +297,10 @@ impl Bucket {
         self.require().await.err().unwrap_or_else(no_key)
     }
 
-    /// Creates the directory `path` below the bucket with its parents, unless it exists, and applies `change` to it. Fails with
-    /// `NoSuchBucket` rather than create the bucket.
+    /// Creates the implicit directory `path` below the bucket with its parents, unless it exists, and applies `change` to it. Fails
+    /// with `NoSuchBucket` rather than create the bucket.
     pub(crate) async fn create_directory(&self, path: &FsPath, change: ChangeOptions) -> S3Result<Metadata> {
+        let change = objects::implicit(&self.client, change).await.map_err(from_cluster)?;
         let top = self.require().await?;
         let relative = FsPath::parse(&path.as_str()[self.path.as_str().len()..]).map_err(S3Error::internal_error)?;
         let names = self.client.at(top).no_symlinks();
@@ -379,6 +406,11 @@ impl Object {
             _ => Err(Box::pin(self.missing()).await),
         }
     }
+}
+
+/// Returns the filter for the attributes `names`, the revision and the age.
+pub(crate) fn with_age<'a>(names: impl IntoIterator<Item = &'a str>) -> AttributeFilter {
+    AttributeFilter::computed(&[Computed::Revision, Computed::Age], names)
 }
 
 /// Returns whether the cluster can store [`records`]. It asks about `directory`, which must exist.

@@ -125,7 +125,6 @@ pub(crate) async fn replace_by_copy(
     gabion_client::verbatim(bucket.client.copy_version(path, found, &staged, copy)).await?;
     let same = Some(Precondition::Version(found.version()));
     let mut change = bucket.change(same, stamps).if_unchanged(found);
-    // A staged file with an old modification time would count as abandoned, so the time is set only now.
     change.attributes.modified_ms = Some(modified_ms);
     let moved = names.move_over(&staged, Ino::ROOT, path, change).await;
     if moved.is_err()

@@ -73,7 +73,7 @@ impl<'a> Upload<'a> {
         let id = new_upload_id();
         let (path, options) = (
             store::child(&bucket.uploads, &id)?,
-            DirOptions::default().parents(true).mode(0o700),
+            DirOptions::default().parents(true).mode(store::PRIVATE_MODE),
         );
         bucket
             .names()
@@ -338,7 +338,7 @@ pub(crate) fn scheme(directory: &Metadata) -> Option<Scheme> {
 
 /// Returns the directories of the uploads in `bucket`, each with its bucket, the key of its object and its kind of checksum.
 pub(crate) fn directories(bucket: &Bucket) -> impl Stream<Item = Result<Metadata, Error>> {
-    let filter = AttributeFilter::with_revision([UPLOAD_KEY, BUCKET, CHECKSUM_ALGORITHM, CHECKSUM_TYPE]);
+    let filter = store::with_age([UPLOAD_KEY, BUCKET, CHECKSUM_ALGORITHM, CHECKSUM_TYPE]);
     store::entries(&bucket.client, &bucket.uploads, filter)
 }
 
@@ -367,17 +367,30 @@ pub(crate) async fn remove_idle_periodically(store: Arc<Store>, keep: Duration) 
     }
 }
 
-fn idle_time(found: &Metadata) -> Duration {
-    Duration::from_millis(wall_ms().saturating_sub(found.entry.modified_ms).max(0) as u64)
+/// Returns the time since `found` arrived. It must have been read with its age.
+fn age(found: &Metadata, now_ms: i64) -> Duration {
+    Duration::from_millis(now_ms.saturating_sub(found.arrived_ms(now_ms)).max(0) as u64)
+}
+
+/// Returns whether `upload` and all its parts are older than `keep`.
+async fn is_idle(bucket: &Bucket, upload: &Metadata, keep: Duration, now_ms: i64) -> S3Result<bool> {
+    if age(upload, now_ms) <= keep {
+        return Ok(false);
+    }
+    let path = store::child(&bucket.uploads, &upload.entry.name)?;
+    let parts = store::entries(&bucket.client, &path, store::with_age([]));
+    let are_old = parts.try_all(|part| future::ready(age(&part, now_ms) > keep));
+    are_old.await.map_err(from_cluster)
 }
 
 async fn remove_idle(store: &Store, keep: Duration) -> S3Result {
     let all = store.uploads()?;
-    let mut buckets = pin!(store::entries(store.client(), &all, AttributeFilter::None));
+    let now_ms = store.client().agreed_time_ms().await.map_err(from_cluster)?;
+    let mut buckets = pin!(store::entries(store.client(), &all, store::with_age([])));
     while let Some(found) = buckets.try_next().await.map_err(from_cluster)? {
         let bucket = &store.bucket(&found.entry.name)?;
         if found.entry.name.starts_with(STAGED_PREFIX) {
-            if idle_time(&found) > STAGED_TIME_MAX {
+            if age(&found, now_ms) > STAGED_TIME_MAX {
                 tracing::info!(
                     name = found.entry.name,
                     "removing the temporary file of an abandoned upload"
@@ -389,7 +402,7 @@ async fn remove_idle(store: &Store, keep: Duration) -> S3Result {
         let mut uploads = pin!(directories(bucket));
         while let Some(directory) = uploads.try_next().await.map_err(from_cluster)? {
             if let Some(key) = attributes::text(&directory, UPLOAD_KEY)
-                && idle_time(&directory) > keep
+                && is_idle(bucket, &directory, keep, now_ms).await?
                 && remove_if_unchanged(bucket, &directory).await?
             {
                 tracing::info!(bucket = bucket.name, key, "removed an idle multipart upload");

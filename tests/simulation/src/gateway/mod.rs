@@ -68,7 +68,11 @@ impl Gateway {
         config: impl Fn() -> Config + Send + Sync + 'static,
     ) -> Self {
         let listen = format!("--listen=0.0.0.0:{PORT}");
-        let arguments = command_line(&[&listen, "--quiet", "--access-key-id", FIRST_KEY], root, flags);
+        let arguments = command_line(
+            &[&listen, "--allow-http", "--quiet", "--access-key-id", FIRST_KEY],
+            root,
+            flags,
+        );
         let config = Arc::new(config);
         let own = Arc::clone(&config);
         let host = cluster::add_service(name, move || serve(arguments.clone(), own()));

@@ -1,6 +1,6 @@
 //! The shared tree with chosen features, and with faults at moments that few seeds would hit. It also keeps what seeds have found.
 
-use gabion_client::{QuotaChange, QuotaLimits};
+use gabion_client::{QuotaChange, QuotaLimits, Role};
 
 use crate::gateway::Gateway;
 use crate::run::{self, Scenario};
@@ -17,6 +17,7 @@ pub(crate) const ALL: &[Scenario] = scenarios![
     versions_survive_a_failover_and_a_jump_of_all_clocks,
     a_mirror_fails_back_despite_interruptions_and_a_failover,
     a_multipart_upload_replaces_an_object_that_fills_the_quota,
+    a_gateway_serves_other_hosts_without_encryption_only_on_request,
 ];
 
 async fn a_snapshot_stays_locked_when_all_clocks_jump() {
@@ -62,6 +63,18 @@ async fn a_multipart_upload_replaces_an_object_that_fills_the_quota() {
         let result = s3.put_in_parts("full/f", &[&vec![1; length]], &[]).await;
         assert_eq!(result.as_ref().err().map(|error| error.code()), refusal);
     }
+}
+
+async fn a_gateway_serves_other_hosts_without_encryption_only_on_request() {
+    form::<3>(&[]).await;
+    let starts = async |options: &str| {
+        let words = Vec::from_iter(format!("gabion-s3 --quiet {options}").split(' ').map(str::to_owned));
+        let config = cluster::client_config(Role::Client, "gateway");
+        gabion_s3::run_command(&words, config, Box::pin(async {})).await.is_ok()
+    };
+    assert!(starts("--listen=127.0.0.1:9000").await);
+    assert!(!starts("--listen=0.0.0.0:9001").await);
+    assert!(starts("--listen=0.0.0.0:9002 --allow-http").await);
 }
 
 async fn work_during(features: &[&str], faults: impl Future<Output = ()>) {

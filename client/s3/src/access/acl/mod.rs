@@ -16,7 +16,7 @@ use crate::objects::attributes;
 
 /// The attribute of a public object. It begins with `s3.`, so gateways of every release drop it when they replace the
 /// object's attributes.
-pub(crate) const ATTRIBUTE: &str = "s3.acl";
+pub(crate) const ATTRIBUTE: &str = gabion_protocol::access::s3::OBJECT_ACL;
 /// The id and the name of the owner of everything: there are no accounts.
 pub(crate) const OWNER: &str = "gabion";
 pub(crate) const PUBLIC_READ: &str = "public-read";

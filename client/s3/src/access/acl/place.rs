@@ -2,7 +2,7 @@
 //!
 //! A public ACL is [recorded](crate::access::records) together with the object's bucket and key. It is void for any other name of the file
 //! and in a copy, because a policy or a public access block may have covered only the original place. Once the file has left that place,
-//! its stamp keeps it void even if the file returns.
+//! its stamp keeps it void even if the file returns. The masters withdraw it when the file gets other content or another owner.
 
 use gabion_client::{AttributeChange, Ino, Metadata};
 

@@ -2,6 +2,8 @@
 //!
 //! Every gateway does this without knowing of the others. That is safe, because an object is removed only under the
 //! condition that it has not changed since it was found to be expired. A pass holds one page of keys at a time.
+//!
+//! The masters measure every age. A date has passed only if their clock and the gateway's agree on that.
 
 mod versions;
 
@@ -12,8 +14,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use gabion_client::objects::{self, TAGS, UPLOAD_KEY};
-use gabion_client::{AttributeFilter, FsPath, KeyQuery, Metadata, Precondition, on_behalf_of};
-use gabion_protocol::process::wall_ms;
+use gabion_client::{FsPath, KeyQuery, Metadata, Precondition, on_behalf_of};
 use s3s::S3Result;
 
 use crate::errors::from_cluster;
@@ -79,12 +80,13 @@ impl Expiry {
     /// Looks for what has expired by `settings`. A pass can take long, so each removal is checked against the current rules.
     async fn apply(&self, bucket: &Bucket, settings: &Settings) -> S3Result {
         let (rules, mut removed) = (&settings.lifecycle, 0);
+        let now_ms = bucket.client.agreed_time_ms().await.map_err(from_cluster)?;
         for prefix in rules.prefixes() {
-            removed += self.expire_below(bucket, rules, prefix).await?;
+            removed += self.expire_below(bucket, rules, prefix, now_ms).await?;
         }
         if settings.is_versioned() {
             for prefix in rules.version_prefixes() {
-                removed += self.expire_versions_below(bucket, rules, prefix).await?;
+                removed += self.expire_versions_below(bucket, rules, prefix, now_ms).await?;
             }
         }
         if removed > 0 {
@@ -92,7 +94,9 @@ impl Expiry {
         }
         let mut uploads = pin!(uploads::directories(bucket));
         while let Some(upload) = uploads.try_next().await.map_err(from_cluster)? {
-            if is_overdue(rules, &upload) && is_overdue(&self.settings.find(&bucket.name).await?.lifecycle, &upload) {
+            if is_overdue(rules, &upload, now_ms)
+                && is_overdue(&self.settings.find(&bucket.name).await?.lifecycle, &upload, now_ms)
+            {
                 let key = attributes::text(&upload, UPLOAD_KEY);
                 tracing::info!(bucket = bucket.name, key, "aborting an expired multipart upload");
                 let path = store::child(&bucket.uploads, &upload.entry.name)?;
@@ -103,13 +107,13 @@ impl Expiry {
     }
 
     /// Removes the expired objects whose keys begin with `prefix`, and returns their number.
-    async fn expire_below(&self, bucket: &Bucket, rules: &Lifecycle, prefix: &str) -> S3Result<u64> {
+    async fn expire_below(&self, bucket: &Bucket, rules: &Lifecycle, prefix: &str, now_ms: i64) -> S3Result<u64> {
         let (mut after, mut removed) = (None, 0);
         loop {
             let query = KeyQuery {
                 prefix: prefix.to_owned(),
                 after,
-                attributes: AttributeFilter::Named(vec![TAGS.to_owned()]),
+                attributes: store::with_age([TAGS]),
                 limit: PAGE_KEYS,
                 ..KeyQuery::default()
             };
@@ -119,9 +123,9 @@ impl Expiry {
             for listed in page.keys {
                 if listed
                     .metadata
-                    .is_some_and(|found| has_expired(rules, &listed.key, &found))
+                    .is_some_and(|found| has_expired(rules, &listed.key, &found, now_ms))
                 {
-                    chosen.push(self.expire(bucket, listed.key).boxed());
+                    chosen.push(self.expire(bucket, listed.key, now_ms).boxed());
                 }
             }
             removed += remove_all(bucket, chosen).await;
@@ -133,7 +137,7 @@ impl Expiry {
     }
 
     /// Removes the object `key` if it has expired by the current rules, and returns whether it did.
-    async fn expire(&self, bucket: &Bucket, key: String) -> S3Result<bool> {
+    async fn expire(&self, bucket: &Bucket, key: String, now_ms: i64) -> S3Result<bool> {
         let settings = self.settings.find(&bucket.name).await?;
         let paths = objects::path_of(&bucket.path, &key).ok();
         let paths = paths.zip(FsPath::parse(&format!("/{key}")).ok());
@@ -142,10 +146,10 @@ impl Expiry {
         };
         // The path starts at the directory that has these rules, and so cannot lead into a new bucket of the same name.
         let names = bucket.client.at(directory).no_symlinks();
-        // The tags or the modification time may have changed since the page was read.
-        let filter = AttributeFilter::with_revision([TAGS]);
+        // The tags or the age may have changed since the page was read.
+        let filter = store::with_age([TAGS]);
         let found = store::optional(names.stat(&relative, filter).await).map_err(from_cluster)?;
-        let Some(found) = found.filter(|found| has_expired(&settings.lifecycle, &key, found)) else {
+        let Some(found) = found.filter(|found| has_expired(&settings.lifecycle, &key, found, now_ms)) else {
             return Ok(false);
         };
         let change = store::change(Some(Precondition::Version(found.version())), Vec::new()).if_unchanged(&found);
@@ -191,13 +195,14 @@ async fn remove_all(bucket: &Bucket, removals: Vec<BoxFuture<'_, S3Result<bool>>
     removed
 }
 
-fn has_expired(rules: &Lifecycle, key: &str, object: &Metadata) -> bool {
-    let expiry = Candidate::new(key, object).and_then(|object| rules.expiry(&object));
-    expiry.is_some_and(|(ms, _)| ms <= wall_ms())
+fn has_expired(rules: &Lifecycle, key: &str, object: &Metadata, now_ms: i64) -> bool {
+    let expiry = Candidate::new(key, object, now_ms).and_then(|object| rules.expiry(&object));
+    expiry.is_some_and(|(ms, _)| ms <= now_ms)
 }
 
-fn is_overdue(rules: &Lifecycle, upload: &Metadata) -> bool {
+fn is_overdue(rules: &Lifecycle, upload: &Metadata, now_ms: i64) -> bool {
     let known = attributes::text(upload, UPLOAD_KEY).zip(objects::upload_began_ms(&upload.entry.name));
-    let abortion = known.and_then(|(key, began_ms)| rules.abortion(key, began_ms));
-    abortion.is_some_and(|(ms, _)| ms <= wall_ms())
+    // The time in the id is that of the gateway which began the upload.
+    let abortion = known.and_then(|(key, began_ms)| rules.abortion(key, began_ms.max(upload.arrived_ms(now_ms))));
+    abortion.is_some_and(|(ms, _)| ms <= now_ms)
 }

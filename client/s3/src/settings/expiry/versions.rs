@@ -3,8 +3,7 @@
 use futures_util::FutureExt as _;
 use gabion_client::objects::TAGS;
 use gabion_client::versions::{Governance, VersionId};
-use gabion_client::{AttributeFilter, ErrorCode, KeyQuery, Precondition};
-use gabion_protocol::process::wall_ms;
+use gabion_client::{ErrorCode, KeyQuery, Precondition};
 use s3s::S3Result;
 
 use super::{Expiry, PAGE_KEYS, remove_all};
@@ -22,13 +21,14 @@ impl Expiry {
         bucket: &Bucket,
         rules: &Lifecycle,
         prefix: &str,
+        now_ms: i64,
     ) -> S3Result<u64> {
         let (mut sweep, mut after, mut removed) = (Sweep::default(), None, 0);
         loop {
             let query = KeyQuery {
                 prefix: prefix.to_owned(),
                 after,
-                attributes: AttributeFilter::with_revision([TAGS]),
+                attributes: store::with_age([TAGS]),
                 limit: PAGE_KEYS,
                 ..KeyQuery::default()
             };
@@ -42,11 +42,11 @@ impl Expiry {
             if after.is_none() {
                 chosen.extend(sweep.finish());
             }
-            chosen.retain(|version| has_expired(rules, version));
+            chosen.retain(|version| has_expired(rules, version, now_ms));
             let removals = Vec::from_iter(
                 chosen
                     .into_iter()
-                    .map(|version| self.expire_version(bucket, version).boxed()),
+                    .map(|version| self.expire_version(bucket, version, now_ms).boxed()),
             );
             removed += remove_all(bucket, removals).await;
             if after.is_none() {
@@ -56,9 +56,9 @@ impl Expiry {
     }
 
     /// Removes `version` if it has expired by the current rules, and returns whether it did.
-    async fn expire_version(&self, bucket: &Bucket, version: Removable) -> S3Result<bool> {
+    async fn expire_version(&self, bucket: &Bucket, version: Removable, now_ms: i64) -> S3Result<bool> {
         let settings = self.settings.find(&bucket.name).await?;
-        if !has_expired(&settings.lifecycle, &version) {
+        if !has_expired(&settings.lifecycle, &version, now_ms) {
             return Ok(false);
         }
         let Object { mut bucket, path, .. } = bucket.clone().object(&version.key)?;
@@ -81,8 +81,8 @@ impl Expiry {
 }
 
 /// A version that is evidently locked does not count, which spares the masters a refused command in every pass.
-fn has_expired(rules: &Lifecycle, Removable { key, found, standing }: &Removable) -> bool {
-    let (lock, now_ms) = (Lock::of(found), wall_ms());
+fn has_expired(rules: &Lifecycle, Removable { key, found, standing }: &Removable, now_ms: i64) -> bool {
+    let lock = Lock::of(found);
     let is_locked = lock.has_legal_hold || lock.retention.is_some_and(|retention| retention.until_ms > now_ms);
-    !is_locked && Candidate::new(key, found).is_some_and(|version| rules.removes(&version, *standing, now_ms))
+    !is_locked && Candidate::new(key, found, now_ms).is_some_and(|version| rules.removes(&version, *standing, now_ms))
 }

@@ -2,6 +2,7 @@
 
 use gabion_client::Metadata;
 use gabion_client::objects::upload_began_ms;
+use gabion_protocol::process::wall_ms;
 use hyper::HeaderMap;
 use s3s::S3Result;
 
@@ -20,7 +21,9 @@ impl Lifecycle {
     }
 
     fn expiration(&self, key: &str, object: &Metadata) -> Option<String> {
-        let candidate = self.expires_objects().then(|| Candidate::new(key, object))??;
+        let candidate = self
+            .expires_objects()
+            .then(|| Candidate::new(key, object, wall_ms()))??;
         let (ms, rule) = self.expiry(&candidate)?;
         let date = date_value(&attributes::timestamp(ms)).ok()?;
         let (date, rule) = (date.to_str().ok()?, encode(rule));

@@ -56,19 +56,25 @@ enum Expiration {
 pub(crate) struct Candidate<'a> {
     key: &'a str,
     length: u64,
-    modified_ms: i64,
+    /// When it got its key and its content, or became an old version.
+    arrived_ms: i64,
+    /// When its age begins. A modification time can postpone that, but cannot bring it forward.
+    since_ms: i64,
     tags: Vec<(String, String)>,
 }
 
 impl<'a> Candidate<'a> {
-    /// Describes `object`, which must have been read with its tags. Returns `None` for a directory, which never
-    /// expires: it has no version by which a marker that was written again could be told from the old one.
-    pub(crate) fn new(key: &'a str, object: &Metadata) -> Option<Self> {
+    /// Describes `object`, which must have been read with its tags and its age, for a clock that shows `now_ms`.
+    /// Returns `None` for a directory, which never expires: it has no version by which a marker that was written again
+    /// could be told from the old one.
+    pub(crate) fn new(key: &'a str, object: &Metadata, now_ms: i64) -> Option<Self> {
+        let arrived_ms = object.arrived_ms(now_ms);
         let tags = attributes::tags(object).into_iter();
         object.entry.is_file().then(|| Self {
             key,
             length: object.entry.length,
-            modified_ms: object.entry.modified_ms,
+            arrived_ms,
+            since_ms: arrived_ms.max(object.entry.modified_ms),
             tags: tags.filter_map(|tag| tag.key.zip(tag.value)).collect(),
         })
     }
@@ -84,7 +90,7 @@ impl Lifecycle {
     pub(crate) fn expiry(&self, object: &Candidate<'_>) -> Option<(i64, &str)> {
         let rules = self.rules.iter().filter(|rule| rule.filter.selects(object));
         let times = rules.filter_map(|rule| match rule.expiration? {
-            Expiration::AfterDays(days) => Some((midnight_after(object.modified_ms, days), rule.id.as_str())),
+            Expiration::AfterDays(days) => Some((midnight_after(object.since_ms, days), rule.id.as_str())),
             Expiration::AtMs(ms) => Some((ms, rule.id.as_str())),
         });
         times.min()
@@ -149,11 +155,12 @@ mod tests {
              </AbortIncompleteMultipartUpload>",
         ])
         .unwrap();
-        let expiry = |key, length, value: &str, modified_ms| {
+        let expiry = |key, length, value: &str, since_ms| {
             lifecycle.expiry(&Candidate {
                 key,
                 length,
-                modified_ms,
+                arrived_ms: since_ms,
+                since_ms,
                 tags: vec![("k".to_owned(), value.to_owned())],
             })
         };

@@ -78,11 +78,12 @@ impl Lifecycle {
     pub(crate) fn removes(&self, version: &Candidate<'_>, standing: Standing, now_ms: i64) -> bool {
         let is_older = |ms, days| midnight_after(ms, days) <= now_ms;
         let is_due = |rule: &Rule| match (standing, rule.expiration) {
-            (Standing::Noncurrent { since_ms, newer }, _) => rule
-                .noncurrent
-                .is_some_and(|limit| newer >= limit.newer && limit.days.is_none_or(|days| is_older(since_ms, days))),
+            (Standing::Noncurrent { since_ms, newer }, _) => rule.noncurrent.is_some_and(|limit| {
+                let since_ms = since_ms.max(version.arrived_ms);
+                newer >= limit.newer && limit.days.is_none_or(|days| is_older(since_ms, days))
+            }),
             // As in S3, a rule that adds markers after some days also removes them after as many.
-            (Standing::LoneMarker, Some(Expiration::AfterDays(days))) => is_older(version.modified_ms, days),
+            (Standing::LoneMarker, Some(Expiration::AfterDays(days))) => is_older(version.since_ms, days),
             (Standing::LoneMarker, _) => rule.removes_markers,
         };
         self.rules
@@ -109,7 +110,8 @@ mod tests {
             let version = Candidate {
                 key,
                 length: 0,
-                modified_ms: 1,
+                arrived_ms: 1,
+                since_ms: 1,
                 tags: Vec::new(),
             };
             (0..100).find(|day| rules.removes(&version, standing, day * DAY_MS))
@@ -121,6 +123,22 @@ mod tests {
         assert_eq!(first_day("a", old(1)), Some(13));
         assert_eq!([first_day("a", old(0)), first_day("b", old(1))], [None; 2]);
         assert_eq!(first_day("a", Standing::LoneMarker), Some(6));
+    }
+
+    #[test]
+    fn a_version_that_has_just_arrived_stays_however_old_its_successor_claims_to_be() {
+        let action = "<NoncurrentVersionExpiration><NoncurrentDays>30</NoncurrentDays></NoncurrentVersionExpiration>";
+        let rules = parse(&[&format!("<Filter/>{action}")]).unwrap();
+        let version = Candidate {
+            key: "a",
+            length: 0,
+            arrived_ms: 40 * DAY_MS,
+            since_ms: 40 * DAY_MS,
+            tags: Vec::new(),
+        };
+        let standing = Standing::Noncurrent { since_ms: 0, newer: 0 };
+        let first_day = (0..100).find(|day| rules.removes(&version, standing, day * DAY_MS));
+        assert_eq!(first_day, Some(71));
     }
 
     #[test]
