@@ -27,8 +27,8 @@ need_kubernetes() {
 
 check_chart() {
   local chart=$top/ops/packaging/helm values version
-  for values in ipv6=false 'external.masters={m1:7001},external.keySecret=key' \
-    web.enabled=true,web.url=https://files.test,web.issuer=https://id.test,web.keySecret=web,web.clientSecret=id \
+  for values in gateway.allowHttp=true 'external.masters={m1:7001},external.keySecret=key' \
+    web.enabled=true,web.url=https://files.test,web.issuer=https://id.test,web.keySecret=web,web.clientSecret=id,web.tlsSecret=web,gateway.enabled=false \
     driver.enabled=false,backup.enabled=false,gateway.tlsSecret=s3,ipv6=true,master.ids.2=4; do
     "$helm" lint --strict --quiet --kube-version 1.34.0 --set "image=gabion:test,$values" "$chart" || return
   done

@@ -90,7 +90,8 @@ def render(values, *options):
     """Returns the objects of a release named `g`, by kind and name."""
     command = [os.environ["HELM"], "template", "g", CHART, "--namespace=ns", "--kube-version=1.34.0", *options]
     command += ["--api-versions=snapshot.storage.k8s.io/v1"]
-    command += [f"--set-json={name}={json.dumps(value)}" for name, value in {"image": "any", **values}.items()]
+    values = {"image": "any", "gateway.allowHttp": True, **values}
+    command += [f"--set-json={name}={json.dumps(value)}" for name, value in values.items()]
     # Helm must not find the cluster of whoever runs the tests.
     with tempfile.TemporaryDirectory() as home:
         result = subprocess.run(command, env={"HOME": home}, capture_output=True, text=True)

@@ -2,7 +2,7 @@
 
 import unittest
 
-from released_values import SECTIONS, Refused, container, pod, render, words
+from released_values import SECTIONS, Refused, container, pod, render, secrets, words
 
 
 class Rendering(unittest.TestCase):
@@ -42,6 +42,17 @@ class Rendering(unittest.TestCase):
     def test_only_the_node_service_sees_the_processes_of_pods(self):
         workloads = {name: found for name, found in render({}).items() if "template" in found.get("spec", {})}
         self.assertEqual([name for name, found in workloads.items() if pod(found).get("hostPID")], ["DaemonSet/g-node"])
+
+    def test_plain_http_is_served_only_on_request(self):
+        web = {"web.enabled": True, "web.url": "https://a.test", "web.issuer": "https://b.test", "web.keySecret": "key"}
+        for part, values in [("gateway", {"gateway.allowHttp": False}), ("web", web)]:
+            with self.assertRaisesRegex(Refused, f"`{part}.allowHttp=true`"):
+                render(values)
+            plain = render(values | {f"{part}.allowHttp": True})[f"Deployment/g-{part}"]
+            self.assertIn("--allow-http", words(plain))
+            encrypted = render(values | {f"{part}.tlsSecret": "certificate"})[f"Deployment/g-{part}"]
+            self.assertIn("--tls-key=/run/tls/tls.key", words(encrypted))
+            self.assertIn("certificate", secrets(encrypted))
 
     def test_priority_classes(self):
         released = {"driver.controller": "system-cluster-critical", "driver.node": "system-node-critical"}

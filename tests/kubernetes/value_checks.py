@@ -37,7 +37,7 @@ class ValueChecks(unittest.TestCase):
         threading.Thread(target=api.serve_forever).start()
         self.addCleanup(api.shutdown)
         command = [os.environ["HELM"], "install", "g", CHART, "--dry-run=client", "--output=json", "--set=image=any"]
-        command += [f"--kube-apiserver=http://127.0.0.1:{api.server_port}"]
+        command += [f"--kube-apiserver=http://127.0.0.1:{api.server_port}", "--set=gateway.allowHttp=true"]
         command += [f"--set-json={name}={json.dumps(value)}" for name, value in values.items()]
         with tempfile.TemporaryDirectory() as home:
             return json.loads(subprocess.check_output(command, env={"HOME": home}))["info"]["notes"]

@@ -45,8 +45,9 @@ chunkserver:
 gateway:
   enabled: true
   replicas: 2
-  # A Secret of the type kubernetes.io/tls. Without one, the gateway serves plain HTTP inside the Kubernetes cluster.
+  # Either name a Secret of the type kubernetes.io/tls, or allow plain HTTP inside the Kubernetes cluster.
   tlsSecret: ""
+  allowHttp: false
   # Further options of `gabion serve s3`.
   options: []
   resources: {requests: {cpu: 100m, memory: 256Mi}}
@@ -64,6 +65,9 @@ web:
   # A Secret with the console's client key under `key`, and one with the secret of its registration under `secret`.
   keySecret: ""
   clientSecret: ""
+  # Either name a Secret of the type kubernetes.io/tls, or allow plain HTTP between your ingress and the console.
+  tlsSecret: ""
+  allowHttp: false
   # Further options of `gabion serve web`.
   options: []
   resources: {requests: {cpu: 100m, memory: 256Mi}}

@@ -122,3 +122,17 @@ metadata: {{- $metadata }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
 subjects: [{kind: ServiceAccount, name: {{ $name }}, namespace: {{ (first .).Release.Namespace | quote }}}]
 {{- end }}
+
+{{/* The options with which the gateway or the console chooses between HTTPS and HTTP. Takes the root and the name of the part. */}}
+{{- define "gabion.httpsOptions" }}
+{{- $part := index . 1 }}
+{{- $values := index (index . 0).Values $part }}
+{{- if $values.tlsSecret -}}
+- --tls-certificate=/run/tls/tls.crt
+- --tls-key=/run/tls/tls.key
+{{- else if $values.allowHttp -}}
+- --allow-http
+{{- else }}
+{{- fail (printf "set `%[1]s.tlsSecret` to serve HTTPS, `%[1]s.allowHttp=true` to serve plain HTTP, or `%[1]s.enabled=false`" $part) }}
+{{- end }}
+{{- end }}

@@ -33,10 +33,7 @@ spec:
             - gabion-s3
             - --quiet
             - --listen={{ include "gabion.anyAddress" . }}:9000
-            {{- if $values.tlsSecret }}
-            - --tls-certificate=/run/tls/tls.crt
-            - --tls-key=/run/tls/tls.key
-            {{- end }}
+            {{- include "gabion.httpsOptions" $this | nindent 12 }}
           args: {{ toJson $values.options }}
           readinessProbe: {httpGet: {port: 9000, path: /_health}, timeoutSeconds: 5}
           # Nodes keep sending connections for a moment after the pod has left the Service.

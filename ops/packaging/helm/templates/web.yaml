@@ -29,11 +29,12 @@ spec:
             - --listen={{ include "gabion.anyAddress" . }}:9080
             - {{ print "--url=" (required "set web.url" $values.url) | quote }}
             - {{ print "--issuer=" (required "set web.issuer" $values.issuer) | quote }}
+            {{- include "gabion.httpsOptions" $this | nindent 12 }}
             {{- if $values.clientSecret }}
             - --client-secret-file=/run/client/secret
             {{- end }}
           args: {{ toJson $values.options }}
-          readinessProbe: {httpGet: {port: 9080, path: /healthz}, timeoutSeconds: 5}
+          readinessProbe: {httpGet: {port: 9080, path: /healthz, scheme: {{ if $values.tlsSecret }}HTTPS{{ else }}HTTP{{ end }} }, timeoutSeconds: 5}
           # Nodes keep sending connections for a moment after the pod has left the Service.
           lifecycle: {preStop: {sleep: {seconds: 5}}}
           resources: {{ toJson $values.resources }}
@@ -41,8 +42,14 @@ spec:
             {{- if $values.clientSecret }}
             - {name: client, mountPath: /run/client, readOnly: true}
             {{- end }}
+            {{- if $values.tlsSecret }}
+            - {name: tls, mountPath: /run/tls, readOnly: true}
+            {{- end }}
       volumes:
         - {{ include "gabion.keyVolume" (required "set web.keySecret" $values.keySecret) }}
+        {{- with $values.tlsSecret }}
+        - {name: tls, secret: {secretName: {{ . | quote }}, defaultMode: 0440}}
+        {{- end }}
         {{- with $values.clientSecret }}
         - {name: client, secret: {secretName: {{ . | quote }}, defaultMode: 0440}}
         {{- end }}
