@@ -77,6 +77,8 @@ pub use host::https;
 #[doc(hidden)]
 pub use host::processor;
 #[doc(hidden)]
+pub use host::record_files;
+#[doc(hidden)]
 pub use host::settings;
 pub use host::{
     config, durable, http_port, machine, mounts, output, process, reserve, service, setup, text_file, wal_tail,

@@ -17,6 +17,7 @@
 //! | [`mounts`] | detects a data directory whose disk is not mounted |
 //! | `encryption` | detects whether a directory is on encrypted devices |
 //! | [`reserve`] | space that is allocated for the recovery from a full disk |
+//! | `record_files` | finds damage that would hang or mislead RocksDB |
 //! | [`wal_tail`] | repairs RocksDB's write-ahead log after a power failure |
 
 pub mod config;
@@ -39,6 +40,9 @@ pub mod process;
 // For Gabion's own programs: no part of the stable API.
 #[doc(hidden)]
 pub mod processor;
+// For Gabion's own programs: no part of the stable API.
+#[doc(hidden)]
+pub mod record_files;
 pub mod reserve;
 pub mod service;
 // For Gabion's own programs: no part of the stable API.

@@ -63,12 +63,21 @@ impl Drop for Cleanup {
     }
 }
 
+/// Finds damage in `path` that would hang or mislead RocksDB.
+fn check_files(path: &Path) -> Result<(), StoreError> {
+    gabion_protocol::record_files::check(path).map_err(|error| match error.kind() {
+        std::io::ErrorKind::InvalidData => StoreError::damaged(path, error),
+        _ => StoreError::file("read", path)(error),
+    })
+}
+
 impl StateDb {
     /// Opens the rows in `path`, and creates an empty database if there is none.
     ///
     /// # Errors
     /// [`StoreError`] if RocksDB cannot open them.
     pub fn open(path: &Path, memory: &Memory) -> Result<Self, StoreError> {
+        check_files(path)?;
         let db = DB::open(&memory.state_options(), path).map_err(StoreError::database("open", path))?;
         let opened = Self::new(db, path, memory);
         memory.grow_cache_for(opened.bytes());
@@ -80,6 +89,7 @@ impl StateDb {
     /// # Errors
     /// [`StoreError`] if RocksDB cannot open them.
     pub fn open_read_only(path: &Path, memory: &Memory) -> Result<Self, StoreError> {
+        check_files(path)?;
         let mut options = memory.state_options();
         options.create_if_missing(false);
         let db = DB::open_for_read_only(&options, path, false).map_err(StoreError::database("open", path))?;

@@ -20,3 +20,28 @@ async fn a_master_with_a_damaged_directory_says_so_and_is_not_to_be_started_agai
     std::fs::write(&pointer, before).unwrap();
     stop(cluster.start().await).await;
 }
+
+/// RocksDB would loop forever at the first kind of damage, and forget the later records at the second.
+#[gabion_simulated_kernel::test]
+async fn a_damaged_header_in_a_manifest_is_named() {
+    let cluster = Cluster::of(1);
+    stop(cluster.start().await).await;
+    let (log, states) = (
+        cluster.configs[0].dir.join("raft"),
+        cluster.configs[0].dir.join(STATE_DIR),
+    );
+    let current = |dir: &std::path::Path| dir.join(std::fs::read_to_string(dir.join("CURRENT")).unwrap().trim_end());
+    for manifest in [current(&log), current(&current(&states))] {
+        let intact = std::fs::read(&manifest).unwrap();
+        let second = 7 + usize::from(u16::from_le_bytes([intact[4], intact[5]]));
+        for (offset, bit) in [(second + 6, 4), (second + 5, 64)] {
+            let mut damaged = intact.clone();
+            damaged[offset] ^= bit;
+            std::fs::write(&manifest, damaged).unwrap();
+            let refused = start(&cluster.configs[0]).await.unwrap_err();
+            assert_eq!(refused.code, ErrorCode::Corrupt, "{}", refused.report());
+            assert!(refused.message.contains("has a damaged record"), "{}", refused.report());
+        }
+        std::fs::write(&manifest, intact).unwrap();
+    }
+}

@@ -20,7 +20,7 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use gabion_protocol::wal_tail;
+use gabion_protocol::{record_files, wal_tail};
 use rocksdb::{DB, DBRecoveryMode, Options, WriteBatch, WriteOptions};
 
 use self::records::Flaw;
@@ -33,7 +33,9 @@ use crate::space::Space;
 /// # Errors
 /// [`LogError`] if the database is damaged or cannot be opened.
 pub(super) fn open(dir: &Path, options: &Options) -> Result<(DB, Option<Stamp>), LogError> {
-    if !files(dir).map_err(error(dir))?.is_empty() {
+    if files(dir).map_err(error(dir))?.is_empty() {
+        record_files::check(dir).map_err(error(dir))?;
+    } else {
         // This comes first, because opening for writing destroys the evidence.
         open_trimming_tail(dir, || open_read_only(dir))?;
     }
@@ -51,6 +53,7 @@ pub(super) fn open(dir: &Path, options: &Options) -> Result<(DB, Option<Stamp>),
 /// # Errors
 /// As [`open`].
 pub(super) fn open_read_only(dir: &Path) -> Result<DB, LogError> {
+    record_files::check(dir).map_err(error(dir))?;
     let stamp = Stamp::read(dir)?;
     // In files of the ordinary format, this mode detects damage itself.
     let (mut mode, mut durable) = (DBRecoveryMode::TolerateCorruptedTailRecords, 0);

@@ -9,7 +9,7 @@
 //!
 //! These integers are little-endian. Fragments of the ordinary format lack the file number, and RocksDB accepts them in any file.
 
-use std::sync::LazyLock;
+use gabion_protocol::record_files::checksum;
 
 use super::stamp::Stamp;
 
@@ -102,16 +102,4 @@ impl Records<'_> {
             }
         }
     }
-}
-
-/// Returns the CRC-32C of `bytes` in the masked form that RocksDB stores.
-pub(super) fn checksum(bytes: &[u8]) -> [u8; 4] {
-    static TABLE: LazyLock<[u32; 256]> = LazyLock::new(|| {
-        std::array::from_fn(|byte| (0..8).fold(byte as u32, |crc, _| (crc >> 1) ^ ((crc & 1) * 0x82f6_3b78)))
-    });
-    let table = &*TABLE;
-    let crc = !bytes
-        .iter()
-        .fold(u32::MAX, |crc, byte| (crc >> 8) ^ table[usize::from(crc as u8 ^ *byte)]);
-    crc.rotate_right(15).wrapping_add(0xa282_ead8).to_le_bytes()
 }

@@ -140,7 +140,7 @@ async fn stale_bytes_that_look_like_a_record_are_not_replayed() {
     for kind in [vec![1], recyclable] {
         let checked = [kind, record.clone()].concat();
         let stale = [
-            &records::checksum(&checked)[..],
+            &record_files::checksum(&checked)[..],
             &(record.len() as u16).to_le_bytes(),
             &checked,
         ]
