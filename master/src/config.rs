@@ -53,6 +53,9 @@ gabion_protocol::settings! {
         members: Vec<Member> = Vec::new(),
         /// Start with an empty directory and wait to be added to an existing cluster.
         join: bool = false,
+        /// Where the master records that it has been a member of its cluster. It then forms no new cluster if the masters' disks
+        /// are not mounted. Choose a directory on the system disk, as the systemd service does.
+        marker_dir: Option<PathBuf> = None => otherwise("the directory of `key_file`"),
         /// Disk space that the master reserves so that it can recover from a full disk. `0` disables the reserve.
         reserve: Option<Size> = None => otherwise("256 MiB, or an eighth of the disk if that is less"),
         /// The file with the old root key, while you replace the root key. It is accepted until you retire it.

@@ -188,6 +188,10 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         incarnation,
         tls: tls.clone(),
         dir: config.dir.clone(),
+        marker_dir: config
+            .marker_dir
+            .clone()
+            .or_else(|| Some(config.key_file.as_ref()?.parent()?.to_owned())),
         listener: raft_listener,
         members,
         listed: config

@@ -187,6 +187,12 @@ impl Cluster {
         ] {
             remove(file, std::fs::remove_file)?;
         }
+        // The masters store their membership markers beside the root key.
+        for entry in std::fs::read_dir(self.keys()).into_iter().flatten().flatten() {
+            if entry.path().extension().is_some_and(|extension| extension == "member") {
+                remove(entry.path(), std::fs::remove_file)?;
+            }
+        }
         remove(self.keys(), std::fs::remove_dir)?;
         // It may also be a mount point or a link.
         let _ = std::fs::remove_dir(&self.dir);

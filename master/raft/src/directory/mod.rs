@@ -15,6 +15,7 @@
 
 pub(crate) mod acked_states;
 pub mod inspect;
+pub(crate) mod marker;
 pub mod offline;
 pub(crate) mod peers;
 pub(crate) mod stale;

@@ -24,6 +24,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use crate::blocking::blocking;
+use crate::directory::marker::Marker;
 use crate::directory::peers::Peers;
 use crate::directory::stale;
 use crate::directory::{Directory, DirectoryError};
@@ -149,6 +150,8 @@ pub struct RaftOptions {
     pub tls: TlsPolicy,
     /// This master's directory.
     pub dir: PathBuf,
+    /// A directory on another disk, in which this master records that it has been a member of the cluster.
+    pub marker_dir: Option<PathBuf>,
     /// A listener that is bound to this master's Raft address.
     pub listener: TcpListener,
     /// The first members, this one included; the same on all of them. Ignored once the cluster exists.
@@ -377,7 +380,10 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
     tokio::spawn(Arc::clone(&links).close_retired());
     let (told, watched) = watch::channel(Leadership::default());
     let (ends, ended) = watch::channel(None);
-    let watching = watch_leadership(raft.clone(), log.clone(), peers, lease, told);
+    let marker = options
+        .marker_dir
+        .map(|dir| Marker::new(&dir, options.cluster, options.id));
+    let watching = watch_leadership(raft.clone(), log.clone(), peers, marker.clone(), lease, told);
     let (replacing, ends_replaced) = (replaced::watch(Arc::clone(&links), log.clone()), ends.clone());
     tokio::spawn(async move { ends_replaced.send_replace(Some(replacing.await)) });
     let (unverified, ends_too) = (log.clone(), ends.clone());
@@ -399,6 +405,7 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
         log.clone(),
         Arc::clone(&links),
         options.members,
+        marker,
     ));
     let node = Node {
         stats: Arc::clone(log.stats()),
@@ -434,11 +441,12 @@ async fn close(log: LogStore, writer: Writer, error: StartError) -> StartError {
 }
 
 /// Publishes who leads in `leadership_sender`. Once this master has voted or logged anything, it also makes `peers` refuse stale
-/// directories. Returns when Raft ends, with the reason.
+/// directories, and creates the `marker`. Returns when Raft ends, with the reason.
 async fn watch_leadership(
     raft: Raft,
     log: LogStore,
     peers: Arc<Peers>,
+    mut marker: Option<Marker>,
     lease: Duration,
     leadership_sender: watch::Sender<Leadership>,
 ) -> Failure {
@@ -467,6 +475,10 @@ async fn watch_leadership(
             changed
         });
         if !enforced && !log.is_pristine() {
+            if let Some(marker) = marker.take() {
+                // The marker is on another disk, which must not delay this master.
+                drop(blocking(move || marker.create()));
+            }
             let peers = Arc::clone(&peers);
             let stored = blocking(move || peers.enforce().map_err(|error| error.to_string())).await;
             match stored.unwrap_or_else(|error| Err(error.to_string())) {
@@ -491,14 +503,29 @@ async fn watch_leadership(
 
 /// Forms the first membership: the master with the lowest listed id does that, once every listed master has answered that it
 /// is new. The others only ask, so that a master whose directory was emptied learns from its peers that they refuse it, and
-/// logs it.
-async fn bootstrap(raft: Raft, log: LogStore, links: Arc<PeerConnections>, members: BTreeMap<u64, MasterNode>) {
+/// logs it. A master that has a `marker` never forms a cluster again.
+async fn bootstrap(
+    raft: Raft,
+    log: LogStore,
+    links: Arc<PeerConnections>,
+    members: BTreeMap<u64, MasterNode>,
+    marker: Option<Marker>,
+) {
+    let marker = blocking(move || marker?.find()).await.ok().flatten();
     let id = links.local.id;
     let forms = members.first_key_value().is_some_and(|(lowest, _)| *lowest == id);
     let mut pause = BOOTSTRAP_PAUSE_FIRST;
     let mut logged = None;
     while log.is_pristine() {
-        match ask_whether_new(&links, &members).await {
+        let everyone = ask_whether_new(&links, &members).await;
+        if let (Everyone::New, Some(marker), false) = (&everyone, &marker, members.is_empty()) {
+            return tracing::error!(
+                marker = %marker.display(),
+                "refusing to form a new cluster: the masters' directories are empty, but this master has been a member \
+                 before; mount their disks and restart the masters, or run `gabion-master restore` if the disks are lost"
+            );
+        }
+        match everyone {
             Everyone::New if !forms => return,
             Everyone::New => match raft.initialize(members.clone()).await {
                 Ok(()) => return tracing::info!(members = ?members.keys(), "bootstrapped a new cluster"),

@@ -85,6 +85,7 @@ impl Cluster {
                 dir: dir.path().join(format!("m{}", member.id)),
                 key_file: Some(key_file.clone()),
                 previous_key_file: None,
+                marker_dir: None,
                 insecure: false,
                 raft_listen: member.raft.clone(),
                 raft_advertise: None,

@@ -15,12 +15,16 @@ const ALL: [&str; 3] = ["c1", "c2", "c3"];
 /// empty one.
 fn restart_on(cluster: &mut Cluster, name: &str, hidden: &str, shown: &str) {
     cluster.kill(name);
+    swap_directory(cluster, name, hidden, shown);
+    cluster.start(name);
+}
+
+fn swap_directory(cluster: &Cluster, name: &str, hidden: &str, shown: &str) {
     let dir = cluster.node(name).dir.clone();
     let shown: PathBuf = dir.with_extension(shown);
     std::fs::rename(&dir, dir.with_extension(hidden)).unwrap();
     std::fs::create_dir_all(&shown).unwrap();
     std::fs::rename(shown, dir).unwrap();
-    cluster.start(name);
 }
 
 fn unmount(cluster: &mut Cluster, name: &str) {
@@ -175,6 +179,36 @@ fn a_master_rejoins_when_its_disk_is_mounted_again() {
     cluster.wait_ready();
     await_healthy(&cluster);
     cluster.assert_masters_agree();
+}
+
+#[test]
+fn masters_without_their_disks_form_no_new_cluster() {
+    const MASTERS: [&str; 3] = ["m1", "m2", "m3"];
+    let mut cluster = Cluster::plan().start();
+    cluster.assert_stored(upload(&cluster, "/old", 3));
+    until("every master has created its marker", DEADLINE, || {
+        let files = std::fs::read_dir(cluster.path()).unwrap().flatten();
+        let markers = files.filter(|file| file.path().extension().is_some_and(|extension| extension == "member"));
+        (markers.count() == MASTERS.len()).then_some(())
+    });
+    let mut restart_all = |hidden, shown| {
+        MASTERS.iter().for_each(|name| cluster.kill(name));
+        for name in MASTERS {
+            swap_directory(&cluster, name, hidden, shown);
+            cluster.start(name);
+        }
+        if shown == "beneath" {
+            until("the first master refuses to form a cluster", DEADLINE, || {
+                let log = cluster.node("m1").process().log();
+                log.contains("refusing to form a new cluster").then_some(())
+            });
+            assert!(cluster.leader().is_none());
+        }
+    };
+    restart_all("disk", "beneath");
+    restart_all("beneath", "disk");
+    cluster.wait_ready();
+    assert_eq!(cluster.names("/"), ["old"]);
 }
 
 /// With a long timeout, the temporary number stays alive, so the original one is certain to be waiting for its name.
