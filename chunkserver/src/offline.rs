@@ -22,7 +22,7 @@ const FINDINGS_MAX: usize = 10_000;
 pub enum FindingKind {
     /// `disk.id` is damaged or missing.
     Identity,
-    /// The index cannot be opened or read to its end.
+    /// The index cannot be opened or read to its end, or the log entries that it lacks are damaged.
     Index,
     /// A record of the index does not decode.
     Record,
@@ -165,6 +165,9 @@ pub fn verify(dir: &Path) -> Result<Report, DiskError> {
 /// Checks every record of the index with its bytes, and then searches for files without a record.
 fn check_chunks(dir: &Path, index: &Index, report: &mut Report) -> Result<(), DiskError> {
     let pool = Pool::new(4 << 20);
+    for what in index.log_damage() {
+        report.add(FindingKind::Index, None, None, None, what);
+    }
     index.for_each_record(|chunk, record| match record {
         Ok(record) => check_chunk(dir, index, &pool, chunk, &record, report),
         Err(why) => report.add(FindingKind::Record, Some(chunk), None, None, why),

@@ -389,60 +389,70 @@ async fn filled(dir: &Path) -> (Store, Vec<(u64, usize)>) {
     (store, held)
 }
 
-/// Opens what was damaged: either a named refusal, or every read is right or a named error.
-async fn never_a_wrong_byte(dir: &Path, held: &[(u64, usize)], what: &str) -> bool {
-    let store = match Store::open(&options(dir)) {
-        Ok((store, _)) => store,
-        Err(error) => {
-            assert!(
-                matches!(error, DiskError::Index { .. } | DiskError::Identity { .. }),
-                "{what}: {error}"
-            );
-            return true;
-        }
-    };
-    let mut noticed = false;
+/// Opens a damaged disk, checks that it serves no wrong byte, and returns the number of chunks that cannot be read.
+async fn count_lost(dir: &Path, held: &[(u64, usize)], what: &str) -> usize {
+    let (store, _) = Store::open(&options(dir)).unwrap_or_else(|error| panic!("{what}: {error}"));
+    let mut lost = 0;
     for (n, len) in held {
         match read(&store, new_chunk(*n)).await {
             Ok(bytes) => assert_eq!(bytes, content(*n, *len), "{what}: chunk {n}"),
-            Err(_) => noticed = true,
+            Err(_) => lost += 1,
         }
     }
-    noticed
+    lost
 }
 
-/// In the log before a start has read it, which then says what the index does not; and in everything of a server that was
-/// stopped in good order.
+/// The log of a killed server has entries that its index lacks.
 #[gabion_simulated_kernel::test]
-async fn a_flipped_bit_in_any_kind_of_index_file_never_gives_a_wrong_byte() {
+async fn a_flipped_bit_in_the_log_costs_at_most_one_chunk() {
     let stopped = tempfile::tempdir().unwrap();
     let (store, held) = filled(stopped.path()).await;
     let killed = killed_now(stopped.path());
     store.close().await;
     drop(store);
-    for (in_good_order, kind) in [(false, "log/"), (true, "log/"), (true, ".sst"), (true, "MANIFEST")] {
-        let original = if in_good_order { stopped.path() } else { killed.path() };
-        let log_bytes = (kind == "log/").then(|| used(&log_file(original)));
-        let mut noticed = 0;
-        for part in 1..6_u64 {
-            // Each flip gets its own copy of the disk.
+    for original in [killed.path(), stopped.path()] {
+        let length = used(&log_file(original));
+        let mut lost = Vec::new();
+        // The first two are in the header and in the rows of the first entry.
+        for at in [20, 70].into_iter().chain((1..6).map(|part| length * part / 6)) {
             let copy = killed_now(original);
-            let dir = copy.path();
-            let (files, wanted) = match kind {
-                "log/" => (vec![log_file(dir)], log_bytes.unwrap()),
-                ending => {
-                    let named = |name: &str| name.ends_with(ending) || name.starts_with(ending);
-                    let files = files_below(&dir.join("index"), named);
-                    let len = files.iter().map(|path| path.metadata().unwrap().len()).max();
-                    (files, len.expect(ending))
-                }
-            };
-            let path = files.iter().max_by_key(|path| path.metadata().unwrap().len()).unwrap();
-            assert!(wanted > 100, "{kind} has {wanted} bytes");
-            flip(path, wanted * part / 6);
-            noticed += u32::from(never_a_wrong_byte(dir, &held, &format!("{kind} {part}/6")).await);
+            flip(&log_file(copy.path()), at);
+            lost.push(count_lost(copy.path(), &held, &format!("byte {at}")).await);
         }
-        assert!(noticed >= 3, "{kind}: only {noticed} of 5 flips were noticed");
+        assert!(
+            lost.starts_with(&[0, 0]) && lost.iter().all(|lost| *lost <= 1),
+            "{lost:?}"
+        );
+        assert!(lost.iter().sum::<usize>() >= 3, "{lost:?}");
+    }
+}
+
+/// The log still has all rows, so the rebuild loses none, and brings back no dropped replica.
+#[gabion_simulated_kernel::test]
+async fn a_flipped_bit_in_any_file_of_the_index_costs_no_chunk() {
+    let stopped = tempfile::tempdir().unwrap();
+    let (store, held) = filled(stopped.path()).await;
+    let dropped = [0, 1].map(|n| (chunk(n), new_chunk(n).replica));
+    assert_eq!(store.drop_replicas(&dropped).await, dropped);
+    store.close().await;
+    drop(store);
+    let is_read = |name: &str| name.ends_with(".sst") || name.starts_with("MANIFEST") || name == "CURRENT";
+    for path in files_below(&stopped.path().join("index"), is_read) {
+        let (name, length) = (
+            path.strip_prefix(stopped.path()).unwrap(),
+            path.metadata().unwrap().len(),
+        );
+        let offsets = (0..length).step_by(length as usize / if is_long() { length as usize } else { 5 });
+        for at in offsets.chain([length - 2]).map(Some).chain([None]) {
+            let copy = killed_now(stopped.path());
+            match at {
+                Some(at) => flip(&copy.path().join(name), at),
+                None => std::fs::remove_file(copy.path().join(name)).unwrap(),
+            }
+            let what = format!("{} at {at:?}", name.display());
+            assert_eq!(count_lost(copy.path(), &held[2..], &what).await, 0, "{what}");
+            assert_eq!(open(copy.path()).load().chunks, 10, "{what}");
+        }
     }
 }
 

@@ -56,12 +56,7 @@ async fn two_disks_are_one_store() {
     drop(store);
     // The other disk alone: the chunk is unavailable, not absent.
     let holder = dirs.iter().position(|d| data_file(d.path(), 1).exists()).unwrap();
-    let current = dirs[holder].path().join("index/CURRENT");
-    std::fs::File::options()
-        .write(true)
-        .truncate(true)
-        .open(current)
-        .unwrap();
+    std::fs::remove_dir_all(dirs[holder].path().join("index")).unwrap();
     let (store, _) = Store::open(&both).unwrap();
     assert_eq!((store.load().disks_ok, store.load().disks_failed), (1, 1));
     assert!(matches!(

@@ -1,6 +1,7 @@
 //! The disk's log, where small chunks' bytes are: what a kill leaves, and room that comes back.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::time::Duration;
 
 use crate::common::cluster::{HANG_TIMEOUT, until};
@@ -153,6 +154,49 @@ async fn small_chunks_go_from_a_disk_that_others_filled() {
     assert_there(&store, &(390..400).chain(2000..2100).collect::<Vec<_>>()).await;
     store.close().await;
     drop(store);
+}
+
+/// XFS reserves space behind a write that extends a file, and keeps it if the file was preallocated.
+#[tokio::test]
+async fn segments_on_xfs_occupy_no_more_than_their_length() {
+    let Some(xfs) = LoopDisk::make_with(LoopDisk::XFS) else {
+        skip(
+            "segments_on_xfs_occupy_no_more_than_their_length",
+            "needs root, a loop device and xfsprogs",
+        );
+        return;
+    };
+    let store = open(&xfs.mount);
+    // The first segment has about 7 MiB.
+    for n in 0..100 {
+        put_with_patience(&store, n).await;
+    }
+    store.close().await;
+    drop(store);
+    let segment = std::fs::File::options()
+        .write(true)
+        .open(xfs.mount.join("log/00000001"))
+        .unwrap();
+    let excess = || {
+        let meta = segment.metadata().unwrap();
+        (meta.blocks() * 512).saturating_sub(meta.len())
+    };
+    assert!(excess() < 1 << 20, "{} bytes are wasted", excess());
+
+    // This is how release 0.4.0 has left its segments.
+    segment
+        .write_all_at(&[0; 4096], segment.metadata().unwrap().len())
+        .unwrap();
+    segment.sync_data().unwrap();
+    assert!(
+        excess() >= 1 << 20,
+        "inconclusive: XFS has reserved only {} bytes",
+        excess()
+    );
+    let store = open(&xfs.mount);
+    assert!(excess() < 1 << 20, "{} bytes are still wasted", excess());
+    assert_there(&store, &Vec::from_iter(0..100)).await;
+    store.close().await;
 }
 
 #[gabion_simulated_kernel::test]

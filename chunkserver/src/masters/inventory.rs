@@ -28,6 +28,8 @@ pub(super) struct Round {
     finished: Option<Instant>,
     /// Which disks are in service, and since when these; `None` before the first report.
     serving: Option<(Vec<bool>, Instant)>,
+    /// The number of rebuilt indexes at the last report.
+    rebuilt_indexes: Option<usize>,
 }
 
 impl Masters {
@@ -109,6 +111,9 @@ impl Masters {
         {
             round.serving = Some((stock.serving, Instant::now()));
         }
+        // A rebuild may lose replicas, so the leader must hear of the outage even if that began and ended between two reports.
+        let before = round.rebuilt_indexes.replace(stock.rebuilt_indexes);
+        let had_outage = before.is_some_and(|before| before != stock.rebuilt_indexes);
         InventoryReport {
             server,
             incarnation: self.0.store.identity().incarnation,
@@ -116,7 +121,7 @@ impl Masters {
             highest: stock.highest,
             highest_number: stock.highest_number,
             refused: self.0.refused.load(Ordering::Relaxed),
-            complete: stock.complete,
+            complete: stock.complete && !had_outage,
             first,
             digests,
             listed,

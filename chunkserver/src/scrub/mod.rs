@@ -103,7 +103,7 @@ impl Scrub {
         self.show(pass);
         self.masters.scrub().durable(self.number, pass.mark().asked);
         let mut began = None;
-        while !self.disk.has_failed() {
+        while self.disk.rebuild.is_pending() || !self.disk.has_failed() {
             let now = self.now().await;
             let asked = *self.asked.borrow_and_update();
             match self.turn(pass, asked, now).await {

@@ -71,6 +71,14 @@ pub enum DiskError {
         /// The message of RocksDB or of the decoder.
         why: String,
     },
+    /// The index is damaged. The disk is out of service until the index has been rebuilt.
+    #[error("the index in {dir} is damaged: {why}")]
+    IndexDamaged {
+        /// The disk's directory.
+        dir: PathBuf,
+        /// The message of RocksDB or of the decoder.
+        why: String,
+    },
     /// The disk is out of service, or takes no new chunks.
     #[error("disk {dir} is out of service: {why}")]
     Failed {
@@ -237,7 +245,12 @@ impl DiskError {
                 "specify an empty directory exactly as it appears in the `dirs` setting, and make sure that the \
                  chunkserver's other disks are mounted",
             ),
-            Self::Index { .. } | Self::Failed { .. } | Self::Timeout | Self::NoDisk | Self::Io { .. } => (
+            Self::Index { .. }
+            | Self::IndexDamaged { .. }
+            | Self::Failed { .. }
+            | Self::Timeout
+            | Self::NoDisk
+            | Self::Io { .. } => (
                 ErrorCode::DiskFailed,
                 "check the disk and the chunkserver's log; clients can use replicas on other chunkservers in the \
                  meantime",
@@ -301,14 +314,29 @@ pub(crate) fn is_resource_error_text(words: &str) -> bool {
 }
 
 /// Returns the error for the message `why` of RocksDB or a decoder: [`DiskError::ResourceExhausted`] if this process lacked
-/// resources, else [`DiskError::Index`].
+/// resources, else as [`index_failure`].
 pub(super) fn index_error(disk_dir: &Path, why: String) -> DiskError {
-    let dir = disk_dir.to_owned();
     if is_resource_error_text(&why) {
-        let (what, path) = ("read the index of", dir);
+        let (what, path) = ("read the index of", disk_dir.to_owned());
         return DiskError::ResourceExhausted { what, path, why };
     }
-    DiskError::Index { dir, why }
+    index_failure(disk_dir, why)
+}
+
+/// Returns [`DiskError::IndexDamaged`] if the message `why` of RocksDB reports a damaged or missing file, else [`DiskError::Index`].
+pub(super) fn index_failure(disk_dir: &Path, why: String) -> DiskError {
+    let dir = disk_dir.to_owned();
+    // RocksDB also calls it corruption if a file cannot be read, but the next attempt may succeed.
+    let is_corruption = why.starts_with("Corruption:") && !why.contains("IO error");
+    match is_corruption || (why.contains("No such file or directory") && why.contains(".sst")) {
+        true => DiskError::IndexDamaged { dir, why },
+        false => DiskError::Index { dir, why },
+    }
+}
+
+pub(super) fn index_damaged(disk_dir: &Path, why: impl ToString) -> DiskError {
+    let (dir, why) = (disk_dir.to_owned(), why.to_string());
+    DiskError::IndexDamaged { dir, why }
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@
 //! incoming       the chunks that are moving to this disk from another one                  chunks/moves.rs
 //! log/           changes of the index in order, and small chunks' bytes                    log
 //! index/         RocksDB: a record for each chunk, for lookups                             index
+//! rebuild/       the new index, while a damaged one is being replaced                      index/rebuild
 //! data/xx/ID     a large chunk: exactly its bytes; xx is the id's last byte                chunks/file.rs
 //! ```
 //!

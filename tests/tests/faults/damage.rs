@@ -182,21 +182,33 @@ fn a_bit_in_disk_id(cluster: &mut Cluster, victim: &str, files: &[(String, Vec<u
     cluster.wait_ready();
 }
 
-/// A bit in the index's table, where all CRCs live.
+/// A bit in the index's table, where all CRCs live. The server rebuilds the index, and keeps its disk.
 fn a_bit_in_an_index_table(cluster: &mut Cluster, victim: &str, files: &[(String, Vec<u8>)]) {
     // A graceful restart writes the memory tables out.
     cluster.stop(victim);
     cluster.start(victim);
     cluster.wait_ready();
     damage_while_down(cluster, victim, |dir| damage::index_files(dir, "sst"));
-    assert_named(cluster, victim, &[7, 8]);
+    assert!(cluster.node(victim).process().log().contains("rebuilt the index"));
+    cluster.verify().arg("replicas").run().ok();
     assert_served(cluster, files);
     cluster.assert_masters_agree();
 }
 
-/// A bit in the disk's log, which holds small chunks' bytes and what was acknowledged last.
+/// A bit in a small chunk's bytes, which are in the disk's log.
 fn a_bit_in_the_log(cluster: &mut Cluster, victim: &str, files: &[(String, Vec<u8>)]) {
-    damage_while_down(cluster, victim, damage::log_files);
+    cluster.kill(victim);
+    let small = files
+        .iter()
+        .map(|(_, bytes)| bytes)
+        .filter(|bytes| bytes.len() < MIB as usize);
+    damage::flip_logged_bit(
+        &cluster.node(victim).dir,
+        small.max_by_key(|bytes| bytes.len()).unwrap(),
+        0,
+    );
+    cluster.start(victim);
+    cluster.wait_ready();
     assert_served(cluster, files);
     assert_named(cluster, victim, &[7, 8]);
     cluster.assert_masters_agree();

@@ -1,7 +1,8 @@
 //! Compares the chunk files of a large disk with their records, after the start and behind foreground work.
 //!
 //! The masters drop surplus replicas once a server's digests have proved that it holds its own. Digests are computed from the
-//! records, so a server withholds them until it knows that the files are there too.
+//! records, so a server withholds them until it knows that the files are there too. The same holds for small chunks, if the start
+//! has found that the log lacks some.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,7 +14,7 @@ use gabion_protocol::ChunkId;
 use crate::storage::disks::disk::Disk;
 use crate::storage::error::DiskError;
 use crate::storage::index::Index;
-use crate::storage::index::summary::Summary;
+use crate::storage::index::record::{Place, State};
 use crate::storage::start::recover::file_damage;
 use crate::storage::store::Store;
 
@@ -31,16 +32,10 @@ impl Store {
         !self.disks().iter().any(is_unchecked)
     }
 
-    /// Compares the files that the start has left out, and reports those that are gone or have another length.
-    pub(crate) async fn check_files(&self) {
-        let disks = self.disks().iter();
-        let unchecked = disks.filter(|disk| disk.has_unchecked_files.load(Ordering::Acquire));
-        join_all(unchecked.map(|disk| self.check_files_of(disk))).await;
-    }
-
-    async fn check_files_of(&self, disk: &Arc<Disk>) {
+    /// Compares the files of `disk` if the start has left them out. Replicas whose data is gone or has another length are quarantined.
+    pub(in crate::storage) async fn check_files(&self, disk: &Arc<Disk>) {
         let mut after = None;
-        while !disk.has_failed() {
+        while disk.has_unchecked_files.load(Ordering::Acquire) && !disk.has_failed() {
             disk.foreground.wait_until_idle(PATIENCE).await;
             match self.check_step(disk, after).await {
                 Ok(Some(last)) => after = Some(last),
@@ -69,12 +64,15 @@ impl Store {
                 records.len() < STEP_RECORDS
             })?;
             let mut damaged = Vec::new();
-            for (chunk, record) in records
-                .iter()
-                .filter(|(_, record)| Summary::of(record).has_sealed_file())
-            {
+            for (chunk, record) in records.iter().filter(|(_, record)| record.state == State::Sealed) {
+                let damage = match record.place {
+                    Place::File => file_damage(&dir, *chunk, record),
+                    Place::Blob => index
+                        .has_lost_blob(*chunk)?
+                        .then(|| "its log segment is missing or too short".to_owned()),
+                };
                 // A drop deletes the record before the file. So the file should be there if the record still is.
-                if let Some(what) = file_damage(&dir, *chunk, record)
+                if let Some(what) = damage
                     && index.record(*chunk)?.as_ref() == Some(record)
                 {
                     damaged.push((*chunk, record.replica, what));
@@ -83,13 +81,14 @@ impl Store {
             Ok((records.last().map(|(chunk, _)| *chunk), damaged))
         };
         let (last, damaged) = disk.read_index(&disk.scrubs, step).await?;
-        for (chunk, replica, what) in damaged {
+        let quarantine = |(chunk, replica, what): (_, _, String)| async move {
             while !self.takes_reports() {
                 tokio::time::sleep(RETRY_DELAY).await;
             }
-            tracing::error!(%chunk, %replica, what, "found damaged replica at startup");
-            self.report(chunk, replica, &what);
-        }
+            self.set_aside(chunk, replica, &what).await;
+        };
+        // Concurrently, so that they share a commit.
+        join_all(damaged.into_iter().map(quarantine)).await;
         Ok(last)
     }
 }
@@ -99,12 +98,13 @@ mod tests {
     use gabion_protocol::ReplicaNumber;
     use gabion_protocol::hint::Hint;
     use gabion_protocol::inventory::{BUCKETS, Bucket};
+    use gabion_protocol::messages::data::ReplicaCheck;
 
     use super::*;
     use crate::storage::chunks::data_dirs::chunk_path;
     use crate::storage::index::change::put;
     use crate::storage::index::database::DIR_NAME;
-    use crate::storage::index::record::{KeyKind, State, chunk_key};
+    use crate::storage::index::record::{KeyKind, chunk_key};
     use crate::storage::start::recover::FILES_AT_START_MAX;
     use crate::storage::testing::{HANG_TIMEOUT, chunk, new, open, packet, write};
 
@@ -165,13 +165,15 @@ mod tests {
             assert_eq!((damaged(&store), store.may_report_digests()), (vec![2, files], false));
             store.damage_taken(&store.damage());
         };
-        let checked = tokio::time::timeout(HANG_TIMEOUT, async { tokio::join!(store.check_files(), masters) });
+        let checked = tokio::time::timeout(HANG_TIMEOUT, async {
+            tokio::join!(store.check_files(&store.disks()[0]), masters)
+        });
         checked.await.unwrap();
         assert_eq!((damaged(&store), store.may_report_digests()), (vec![], true));
     }
 
     #[tokio::test]
-    async fn a_disk_that_starts_from_summaries_does_not_vouch_for_a_damaged_record() {
+    async fn a_disk_that_starts_from_summaries_rebuilds_its_index_when_it_finds_a_damaged_record() {
         let dir = tempfile::tempdir().unwrap();
         let store = open(&[dir.path()]);
         write(&store, new(1, 1), &packet(1, 10)).await;
@@ -191,8 +193,86 @@ mod tests {
         let disk = &store.disks()[0];
         assert!(disk.serves(), "the start has not read the records");
         assert!(!store.may_report_digests());
-        tokio::time::timeout(HANG_TIMEOUT, store.check_files()).await.unwrap();
+        tokio::time::timeout(HANG_TIMEOUT, store.check_files(disk))
+            .await
+            .unwrap();
         assert!(disk.has_failed());
+
+        let rebuilt = async {
+            while !(disk.serves() && store.may_report_digests()) {
+                tokio::time::sleep(PATIENCE).await;
+            }
+        };
+        tokio::select! {
+            () = store.watch() => {}
+            rebuilt = tokio::time::timeout(HANG_TIMEOUT, rebuilt) => rebuilt.unwrap(),
+        }
+        // The other records have no data, so the rebuild has left them out.
+        assert_eq!((store.load().chunks, store.stock().replicas), (1, 1));
+        assert_eq!(store.stock().rebuilt_indexes, 1);
+        store.read(chunk(1), ReplicaNumber(1), 0, 1).await.unwrap();
+        store.put_small(new(2, 2), packet(2, 10)).await.unwrap();
+        disk.check_presence();
+        assert!(disk.serves());
+    }
+
+    /// The disk has segments of 1 MiB, so four chunks fill one, and the third segment is the last.
+    #[gabion_simulated_kernel::test]
+    async fn a_disk_does_not_vouch_for_chunks_that_its_log_has_lost() {
+        let cases: [(u32, Option<u64>, &[u64]); 4] = [
+            (1, None, &[1, 2, 3, 4]),
+            (2, Some(700_000), &[7, 8]),
+            (3, None, &[9, 10]),
+            (3, Some(400_000), &[10]),
+        ];
+        for (segment, length, lost) in cases {
+            let dir = tempfile::tempdir().unwrap();
+            gabion_simulated_kernel::disk::mount(dir.path(), 64 << 20);
+            let store = open(&[dir.path()]);
+            for counter in 1..=10 {
+                store
+                    .put_small(new(counter, 1), packet(counter, 300_000))
+                    .await
+                    .unwrap();
+            }
+            store.close().await;
+            drop(store);
+            let path = dir.path().join(format!("log/{segment:08x}"));
+            match length {
+                Some(length) => std::fs::File::options()
+                    .write(true)
+                    .open(path)
+                    .unwrap()
+                    .set_len(length)
+                    .unwrap(),
+                None => std::fs::remove_file(path).unwrap(),
+            }
+            let store = open(&[dir.path()]);
+            assert!(!store.may_report_digests());
+            // New chunks must not take the place of the lost ones.
+            for counter in 11..=13 {
+                store
+                    .put_small(new(counter, 1), packet(counter, 300_000))
+                    .await
+                    .unwrap();
+            }
+            let masters = async {
+                while store.stock().replicas > 13 - lost.len() as u64 {
+                    tokio::time::sleep(PATIENCE).await;
+                }
+                assert_eq!(damaged(&store), lost);
+                store.damage_taken(&store.damage());
+            };
+            let checked = async { tokio::join!(store.check_files(&store.disks()[0]), masters) };
+            tokio::time::timeout(HANG_TIMEOUT, checked).await.unwrap();
+            assert!(store.may_report_digests());
+            for counter in 1..=13 {
+                let check = store.verify(chunk(counter), ReplicaNumber(1)).await.unwrap();
+                let is_good = matches!(check, ReplicaCheck::Good { .. });
+                assert_eq!(is_good, !lost.contains(&counter), "chunk {counter}: {check:?}");
+            }
+            store.close().await;
+        }
     }
 
     #[tokio::test]

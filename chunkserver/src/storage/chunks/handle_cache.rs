@@ -83,4 +83,11 @@ impl HandleCache {
         map.forgotten += 1;
         map.entries.pop(&chunk);
     }
+
+    /// Empties the cache, because any replica may be gone.
+    pub(in crate::storage) fn forget_all(&self) {
+        let map = &mut *self.0.lock();
+        map.forgotten += 1;
+        map.entries.clear();
+    }
 }

@@ -16,6 +16,7 @@ use super::device::Device;
 use super::drain::{is_draining, store_draining};
 use super::durable::{remove_leftover, sync_dir};
 use super::identity::{DiskIdentity, FILE_NAME};
+use super::index_rebuild::IndexRebuild;
 use super::lock::DirLock;
 use super::presence::Presence;
 use super::reserve_file::ReserveFile;
@@ -38,7 +39,7 @@ use crate::storage::options::StoreOptions;
 use crate::storage::scheduler::{Scheduler, Work};
 use crate::storage::start::layout;
 use crate::storage::start::parallel::ProgressCounter;
-use crate::storage::start::recover::{Recovered, recover};
+use crate::storage::start::recover::{Recovered, open_index};
 
 /// Threads that write and sync: enough to keep a disk's queue filled while one of them waits for a sync.
 const WRITE_THREADS: usize = 4;
@@ -89,7 +90,7 @@ impl Claimed {
         Ok(Self {
             dir: dir.to_owned(),
             identity,
-            mount_point: is_mount_point(dir)?,
+            mount_point: layout::is_mount_point(dir)?,
             lock,
         })
     }
@@ -118,16 +119,13 @@ impl Claimed {
         pulse.tick();
         let device = Device::probe(&dir, options.classes.get(&dir).copied());
         let scheduler = Arc::new(Scheduler::new(device.is_hard_disk, options.patience));
-        let index = Index::open(&dir, !identity.indexed, &kept, &scheduler, pulse)?;
-        pulse.tick();
+        let (index, holdings, recovered) = open_index(&dir, !identity.indexed, &kept, &scheduler, pulse)?;
         if !identity.indexed {
             sync_dir(&dir)?;
             identity.indexed = true;
             identity.store(&dir)?;
         }
         let draining = is_draining(&dir)?;
-        let holdings = DiskInventory::default();
-        let recovered = recover(&dir, &index, &holdings, pulse)?;
         let threads = |name, count| {
             let started = ThreadPool::start(name, count, options.patience);
             started.map_err(|e| DiskError::io("start threads for", &dir, e))
@@ -169,22 +167,14 @@ impl Claimed {
             kept,
             direct_io: options.direct_io,
             device: layout::device(&dir),
-            presence: Presence::open(&dir)?,
+            presence: Mutex::new(Presence::open(&dir)?),
+            rebuild: IndexRebuild::default(),
             kernel_reads_ahead: device.kernel_reads_ahead,
             dir,
             lock: self.lock,
         };
         Ok((disk, recovered))
     }
-}
-
-/// Returns whether `dir` is on another device than the directory above it.
-fn is_mount_point(dir: &Path) -> Result<bool, DiskError> {
-    let device = |path: &Path| {
-        let meta = std::fs::metadata(path).map_err(|e| DiskError::io("stat", path, e))?;
-        Ok(std::os::unix::fs::MetadataExt::dev(&meta))
-    };
-    Ok(device(dir)? != device(&dir.join(".."))?)
 }
 
 /// A disk that was opened: in service, or failed since.
@@ -219,12 +209,13 @@ pub(crate) struct Disk {
     /// Bytes kept free in all, the reserve file included.
     reserve: u64,
     /// The file that holds a part of them, so that no other program can take it.
-    kept: Arc<ReserveFile>,
+    pub(super) kept: Arc<ReserveFile>,
     pub(crate) direct_io: bool,
     pub(crate) kernel_reads_ahead: bool,
     identity: Mutex<DiskIdentity>,
-    presence: Presence,
-    failed: Mutex<Option<String>>,
+    pub(super) presence: Mutex<Presence>,
+    pub(crate) rebuild: IndexRebuild,
+    pub(super) failed: Mutex<Option<String>>,
     /// The disk does not answer: it is out of service until it does.
     hangs: AtomicBool,
     timeout: Duration,
@@ -235,7 +226,7 @@ pub(crate) struct Disk {
     /// Held while free space is checked and allocated, so that no two files take the same bytes.
     room: Mutex<()>,
     /// Taken by `close`, when nothing uses the index.
-    index: Mutex<Option<Arc<Index>>>,
+    pub(super) index: Mutex<Option<Arc<Index>>>,
     lock: DirLock,
 }
 
@@ -254,7 +245,7 @@ impl Disk {
         self.index.lock().clone().ok_or(DiskError::Stopping)
     }
 
-    fn refusal(&self, why: &str) -> DiskError {
+    pub(super) fn refusal(&self, why: &str) -> DiskError {
         DiskError::Failed {
             dir: self.dir.clone(),
             why: why.to_owned(),
@@ -280,7 +271,7 @@ impl Disk {
         !self.hangs.load(Ordering::Relaxed) && !self.has_failed()
     }
 
-    /// Returns whether it is out of service until a restart.
+    /// Returns whether it is out of service until a restart, or until its index is rebuilt.
     pub(crate) fn has_failed(&self) -> bool {
         self.failed.lock().is_some()
     }
@@ -347,16 +338,19 @@ impl Disk {
         Ok(())
     }
 
-    /// Records an error of an operation: an error of the index takes the disk out of service until a restart.
+    /// Records an error of an operation: an error of the index takes the disk out of service.
     pub(crate) fn record_error(&self, error: &DiskError) {
-        if let DiskError::Index { why, .. } = error {
+        if matches!(error, DiskError::IndexDamaged { .. }) && !self.has_failed() {
+            self.rebuild.request();
+        }
+        if let DiskError::Index { why, .. } | DiskError::IndexDamaged { why, .. } = error {
             self.fail(why);
         }
     }
 
     /// Takes the disk out of service until a restart if its directories are gone. It blocks: do not call it on a runtime thread.
     pub(in crate::storage) fn check_presence(&self) {
-        if let Some(why) = self.presence.loss() {
+        if let Some(why) = self.presence.lock().loss() {
             self.fail(&why);
         }
     }

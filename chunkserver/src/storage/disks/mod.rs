@@ -6,6 +6,7 @@
 //! | `identity`, `lock` | the file `disk.id`; the exclusive lock on the directory |
 //! | `device` | recognises hard disks |
 //! | `presence` | notices that the directory was removed, replaced or unmounted |
+//! | `index_rebuild` | returns a disk to service after damage was found in its index |
 //! | `threads` | threads for blocking work, so that a hanging disk stops nothing else |
 //! | `space`, `reserve_file` | free space; the space that is allocated for the recovery from a full disk |
 //! | `drain`, `drained_disks` | marks a disk as draining; takes an empty disk out of the server |
@@ -20,6 +21,7 @@ pub(super) mod drain;
 pub(super) mod drained_disks;
 pub(super) mod durable;
 pub(super) mod identity;
+pub(super) mod index_rebuild;
 pub(super) mod lock;
 mod presence;
 pub(super) mod report;

@@ -5,14 +5,16 @@
 //! All databases of a process write and compact their tables on the same threads. A thread waits for as long as its disk hangs.
 //! So there are as many as all databases can use at one time, and one disk that hangs delays no other.
 
-use std::ffi::c_int;
+use std::ffi::{OsString, c_int};
+use std::io::{self, ErrorKind};
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
 
+use gabion_protocol::record_files;
 use parking_lot::Mutex;
 use rocksdb::{BlockBasedIndexType, BlockBasedOptions, Cache, DB, Env, Options};
 
-use crate::storage::error::DiskError;
+use crate::storage::error::{DiskError, index_damaged, index_error};
 
 /// The index's directory in its disk's directory.
 pub(crate) const DIR_NAME: &str = "index";
@@ -80,18 +82,53 @@ pub(super) fn room_to_flush(db: &DB) -> u64 {
     held.ok().flatten().unwrap_or(2 * WRITE_BUFFER_BYTES as u64) + ROOM_BYTES
 }
 
+/// Opens the index of the disk in `disk_dir` with `open`, unless it has damage that RocksDB would mishandle.
 fn open_with(disk_dir: &Path, open: impl FnOnce(PathBuf) -> Result<DB, rocksdb::Error>) -> Result<Database, DiskError> {
-    let threads = Share::take();
-    let db = open(disk_dir.join(DIR_NAME)).map_err(|error| DiskError::Index {
-        dir: disk_dir.to_owned(),
-        why: error.into_string(),
+    let (path, threads) = (disk_dir.join(DIR_NAME), Share::take());
+    record_files::check(&path).map_err(|error| match error.kind() {
+        ErrorKind::InvalidData => index_damaged(disk_dir, error),
+        _ => DiskError::io("read", &path, error),
     })?;
+    if !path.join("CURRENT").exists() && tables_in(&path).is_ok_and(|tables| !tables.is_empty()) {
+        return Err(index_damaged(disk_dir, "the file CURRENT is missing"));
+    }
+    let db = open(path).map_err(|error| index_error(disk_dir, error.into_string()))?;
     Ok(Database { db, _threads: threads })
+}
+
+/// Returns the names of the tables in the directory `path`.
+pub(super) fn tables_in(path: &Path) -> io::Result<Vec<OsString>> {
+    let names = std::fs::read_dir(path)?.map(|entry| Ok(entry?.file_name()));
+    let mut names = names.collect::<io::Result<Vec<_>>>()?;
+    names.retain(|name| name.as_encoded_bytes().ends_with(b".sst"));
+    Ok(names)
 }
 
 /// Opens the RocksDB of the disk in `disk_dir` for reading: no log is replayed into tables and nothing changes.
 pub(super) fn open_db_to_read(disk_dir: &Path) -> Result<Database, DiskError> {
     open_with(disk_dir, |path| DB::open_for_read_only(&options(), path, false))
+}
+
+/// As [`open_db_to_read`], but a table that cannot be opened fails only the lookups that need it.
+pub(super) fn open_despite_damage(disk_dir: &Path) -> Result<Database, DiskError> {
+    let mut options = options();
+    options.set_paranoid_checks(false);
+    open_with(disk_dir, |path| DB::open_for_read_only(&options, path, false))
+}
+
+/// Creates a database below `scratch` from links to the intact tables of the disk in `disk_dir`, and opens it for reading. Also
+/// returns whether all tables were intact. Only its scans are reliable, because RocksDB has to guess the order of the tables.
+pub(super) fn open_intact_tables(disk_dir: &Path, scratch: &Path) -> Result<(Database, bool), DiskError> {
+    let [from, to] = [disk_dir, scratch].map(|dir| dir.join(DIR_NAME));
+    let tables = tables_in(&from).map_err(|e| DiskError::io("list", &from, e))?;
+    std::fs::create_dir_all(&to).map_err(|e| DiskError::io("create", &to, e))?;
+    for name in &tables {
+        std::fs::hard_link(from.join(name), to.join(name)).map_err(|e| DiskError::io("link a table into", &to, e))?;
+    }
+    DB::repair(&options(), &to).map_err(|error| index_error(disk_dir, error.into_string()))?;
+    // The repair has moved the other tables away.
+    let has_all = tables.iter().all(|name| to.join(name).exists());
+    Ok((open_db_to_read(scratch)?, has_all))
 }
 
 /// Opens the RocksDB of the disk in `disk_dir` for writing; it is created only if `make` is set.

@@ -53,12 +53,15 @@ impl Shared {
         rows.map_err(|_| index_error(&self.dir, "the index could not be reopened".to_owned()))
     }
 
-    /// Counts the live bytes in each segment of the log.
-    pub(super) fn weigh(&self, pulse: &ProgressCounter) -> Result<(), DiskError> {
+    /// Counts the live bytes in each segment of the log. Returns the number of small chunks whose bytes the log has lost.
+    pub(super) fn weigh(&self, pulse: &ProgressCounter) -> Result<u64, DiskError> {
+        let mut lost = 0;
         self.rows()?.spots(|spot| {
             pulse.tick();
             self.log.add_live(spot);
-        })
+            lost += u64::from(!self.log.contains(spot));
+        })?;
+        Ok(lost)
     }
 
     /// Cancels RocksDB compactions for good: call it right before the database is closed.

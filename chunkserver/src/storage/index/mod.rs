@@ -17,6 +17,7 @@ pub(super) mod change;
 pub(super) mod database;
 pub(super) mod index_state;
 pub(super) mod newest_chunks;
+pub(super) mod rebuild;
 pub(super) mod reclaim;
 pub(super) mod record;
 pub(super) mod rows;
@@ -61,6 +62,8 @@ pub(crate) struct Index {
     writer: Option<JoinHandle<()>>,
     cleaner: Option<JoinHandle<()>>,
     waker: Option<CleanerHandle>,
+    /// The number of small chunks whose bytes were missing from the log at the start.
+    pub(super) lost_blobs: u64,
 }
 
 impl std::fmt::Debug for Index {
@@ -82,6 +85,7 @@ impl Index {
     ) -> Result<Self, DiskError> {
         let is_full = |opened: &Result<Opened, DiskError>| opened.as_ref().is_err_and(DiskError::is_full);
         let mut log = Log::open(disk_dir)?;
+        log.release_excess_space(|| pulse.tick());
         let mut opened = open_to_write(disk_dir, make, &log, pulse);
         if is_full(&opened) && kept.release() {
             log = Log::open(disk_dir)?;
@@ -95,7 +99,7 @@ impl Index {
         };
         pulse.tick();
         let shared = Arc::new(Shared::new(disk_dir, log, rows)?);
-        shared.weigh(pulse)?;
+        let lost_blobs = shared.weigh(pulse)?;
         let (queue, waiting) = mpsc::channel(QUEUE_MAX);
         let (waker, woken) = waker();
         let cleaner = Cleaner::new(
@@ -110,6 +114,7 @@ impl Index {
             writer: None,
             cleaner: None,
             waker: Some(waker.clone()),
+            lost_blobs,
         };
         // Without space, the writer searches for the end of the log once there is some.
         let tail = match full {
@@ -140,7 +145,13 @@ impl Index {
             writer: None,
             cleaner: None,
             waker: None,
+            lost_blobs: 0,
         })
+    }
+
+    /// Describes the damage that was found when the log was replayed.
+    pub(crate) fn log_damage(&self) -> Vec<String> {
+        self.shared.log.damage()
     }
 
     /// Returns the bytes of the log that garbage collection can free.
@@ -278,6 +289,16 @@ impl Index {
         }
     }
 
+    /// Returns whether the small chunk `chunk` was in a segment of the log that is missing or too short. It may read the disk.
+    pub(super) fn has_lost_blob(&self, chunk: ChunkId) -> Result<bool, DiskError> {
+        if self.lost_blobs == 0 {
+            return Ok(false);
+        }
+        let spot = self.rows()?.spot(chunk)?;
+        // The second lookup shows whether the bytes were only moved, and their segment retired.
+        Ok(spot.is_some_and(|spot| !self.shared.log.contains(spot)) && self.rows()?.spot(chunk)? == spot)
+    }
+
     /// Returns the bytes at `spot`; `None` if that segment of the log was removed.
     fn logged_blob(&self, chunk: ChunkId, spot: BlobLocation) -> Result<Option<Bytes>, DiskError> {
         self.shared.log.read(spot).map_err(|error| match error {
@@ -335,7 +356,7 @@ impl Index {
     /// avoid that. Returns whether it has read them.
     ///
     /// # Errors
-    /// [`DiskError::Index`] if a row does not decode.
+    /// [`DiskError::IndexDamaged`] if a row does not decode.
     pub(crate) fn for_each_summary(&self, mut see: impl FnMut(ChunkId, Summary)) -> Result<bool, DiskError> {
         let rows = self.rows()?;
         // They are read twice, so that a damaged summary costs only time, and not the disk.
@@ -371,7 +392,7 @@ impl Index {
     /// Calls `take` with each record from chunk `from` on, or from the first, in key order, until it returns false.
     ///
     /// # Errors
-    /// [`DiskError::Index`] if a record does not decode.
+    /// [`DiskError::IndexDamaged`] if a record does not decode.
     pub(crate) fn records_from(
         &self,
         from: Option<ChunkId>,
@@ -391,7 +412,7 @@ impl Index {
     }
 
     fn decode(&self, chunk: ChunkId, row: &[u8]) -> Result<Record, DiskError> {
-        Record::decode(row).map_err(|why| self.failed(format!("chunk {chunk}: {why}")))
+        Record::read(&self.shared.dir, chunk, row)
     }
 
     /// Returns the highest chunk id that has a record. After a start on a full disk it may be one that was removed.
@@ -402,14 +423,9 @@ impl Index {
     /// Asks the kernel to drop the pages of log and tables from its cache, so that they are read from the disk again.
     pub(crate) fn forget_cached(&self) {
         self.shared.log.forget_cached();
-        let entries = std::fs::read_dir(self.shared.dir.join(DIR_NAME))
-            .into_iter()
-            .flatten()
-            .flatten();
-        for path in entries.map(|entry| entry.path()) {
-            if path.extension().is_some_and(|ext| ext == "sst")
-                && let Ok(file) = std::fs::File::open(&path)
-            {
+        let dir = self.shared.dir.join(DIR_NAME);
+        for name in database::tables_in(&dir).unwrap_or_default() {
+            if let Ok(file) = std::fs::File::open(dir.join(name)) {
                 drop_cache(&file);
             }
         }

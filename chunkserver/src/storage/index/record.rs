@@ -21,12 +21,15 @@
 //!
 //! The record's own CRC covers what lies between RocksDB's checksums and this program's memory.
 
+use std::path::Path;
+
 use bytes::{Buf, BufMut};
 use gabion_protocol::checksum;
 use gabion_protocol::hint::Hint;
 use gabion_protocol::limits::{BLOCK_BYTES, CHUNK_BYTES_MAX};
 use gabion_protocol::{ChunkId, Generation, Ino, ReplicaNumber};
 
+use crate::storage::error::{DiskError, index_damaged, index_error};
 #[cfg(doc)]
 use crate::storage::log::{BlobLocation, Position};
 
@@ -155,6 +158,18 @@ impl Record {
         out.put_slice(&self.hint.0);
         out.put_u32(checksum::crc(&out));
         out
+    }
+
+    /// Decodes the record of `chunk` from the index of the disk in `disk_dir`. A record that a newer release has written is not
+    /// damaged, so it must not cause a rebuild.
+    pub(super) fn read(disk_dir: &Path, chunk: ChunkId, row: &[u8]) -> Result<Self, DiskError> {
+        Self::decode(row).map_err(|why| {
+            let why = format!("chunk {chunk}: {why}");
+            match row.split_last_chunk() {
+                Some((body, crc)) if checksum::crc(body) == u32::from_be_bytes(*crc) => index_error(disk_dir, why),
+                _ => index_damaged(disk_dir, why),
+            }
+        })
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {

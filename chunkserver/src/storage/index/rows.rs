@@ -41,7 +41,7 @@ pub(in crate::storage) struct Rows {
 }
 
 /// Returns the key of the log position up to which rows are in RocksDB.
-fn position_key() -> Vec<u8> {
+pub(super) fn position_key() -> Vec<u8> {
     setting_key("log")
 }
 

@@ -18,6 +18,8 @@ use bytes::{Buf, BufMut, Bytes};
 use crc32fast::Hasher;
 use gabion_protocol::checksum;
 
+use super::correction::correct;
+
 const MAGIC: [u8; 4] = *b"GbLg";
 const VERSION: u32 = 1;
 /// Entries begin at multiples of this many bytes of a segment.
@@ -160,6 +162,16 @@ impl Header {
             rows_len: header.get_u32(),
             rows_crc: header.get_u32(),
         })
+    }
+
+    /// As [`Self::decode`], but corrects a single flipped bit.
+    pub(super) fn decode_correcting(block: &[u8]) -> Option<Self> {
+        let mut header = *block.first_chunk::<HEADER_BYTES>()?;
+        let (fields, crc) = header.split_last_chunk_mut()?;
+        if correct(fields, u32::from_be_bytes(*crc)) {
+            *crc = checksum::crc(fields).to_be_bytes();
+        }
+        Self::decode(&header)
     }
 
     /// Returns the offset in the segment at which the chunks' bytes begin.

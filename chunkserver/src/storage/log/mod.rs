@@ -13,8 +13,9 @@
 //!
 //! Invariants: one [`Tail`] writes, at the end only, and never to a block that holds an acknowledged byte; after a failed sync
 //! nothing is written until the log was read from the disk again; a segment that the index refers to and that is missing is
-//! damage, and never counts as empty.
+//! damage, and never counts as empty; the tail never writes where a missing or shortened segment has lost a chunk.
 
+mod correction;
 mod entry;
 mod prewrite;
 mod read_ahead;
@@ -28,7 +29,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use rustix::fs::Advice;
+use rustix::fs::{Advice, FallocateFlags};
 
 pub(crate) use entry::{BlobLocation, Entry, Position};
 pub(crate) use segments::DIR_NAME;
@@ -61,7 +62,9 @@ impl Tail {
     /// # Errors
     /// [`DiskError`] if the segment cannot be opened.
     pub(crate) fn new(log: Arc<Log>, at: Position) -> Result<Self, DiskError> {
-        let (file, size) = log.to_write(at.segment, false)?;
+        // The index may refer to chunks in a missing segment, so its number is not used again.
+        let at = if log.exists(at.segment) { at } else { at.next_segment() };
+        let (file, size) = log.to_write(at.segment)?;
         Ok(Self {
             log,
             at,
@@ -93,7 +96,7 @@ impl Tail {
             self.log
                 .filled(self.at.segment, u64::from(self.at.offset), self.is_recyclable);
             let next = self.at.next_segment();
-            (self.file, self.size) = self.log.to_write(next.segment, true)?;
+            (self.file, self.size) = self.log.to_write(next.segment)?;
             self.at = next;
             self.prewritten = if self.log.take_recycled(next.segment) {
                 self.size
@@ -119,6 +122,11 @@ impl Tail {
         self.is_recyclable &= !entry.imitates_header(rows);
         let end = u64::from(framed.after.offset);
         let zeros = self.write_zeros(entry, end);
+        if end > self.size {
+            // If a write extends a file, XFS reserves up to twice its length for further writes. It never frees that space in a
+            // file that was preallocated. If this call fails, the write reports the reason.
+            let _ = rustix::fs::fallocate(&self.file, FallocateFlags::empty(), self.size, end - self.size);
+        }
         let began = Instant::now();
         let mut parts: Vec<&[u8]> = vec![&framed.head];
         parts.extend(entry.bytes().iter().map(Bytes::as_ref));
@@ -127,6 +135,9 @@ impl Tail {
         // Final, whatever the reason: the kernel may have marked pages clean that never reached the disk.
         rustix::fs::fdatasync(&self.file).map_err(|e| failed(format!("cannot sync: {e}")))?;
         self.sync_times.record(began.elapsed());
+        if end > self.size {
+            self.log.grown(self.at.segment, end);
+        }
         if zeros.is_some() {
             // The kernel caches the zeros in large folios, which would slow down each small write to them.
             let _ = rustix::fs::fadvise(&self.file, end, zeros, Advice::DontNeed);

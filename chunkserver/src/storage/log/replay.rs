@@ -5,6 +5,9 @@
 //! the next entry takes its place. An entry is written only after the one before it is durable: so one that is damaged and
 //! has another behind it was acknowledged, and that is damage of the disk, not an end. To tell one from the other, the rest of
 //! the log is searched. Only damage of the very last entry cannot be told from a write that was cut short.
+//!
+//! **Damage.** A single flipped bit in the header or the rows of an entry is corrected. An entry with worse damage is skipped, as
+//! are those of a missing segment. The index then lacks their changes, which the masters notice when they compare the inventory.
 
 use std::fs::File;
 use std::ops::Range;
@@ -14,6 +17,7 @@ use gabion_protocol::checksum;
 use rustix::fs::SeekFrom;
 use rustix::io::Errno;
 
+use super::correction::correct;
 use super::entry::{BLOCK_BYTES, Header, Position};
 use super::segments::Log;
 use crate::storage::chunks::page_cache::{drop_cache, without_read_ahead};
@@ -30,40 +34,49 @@ struct Found {
     after: Position,
 }
 
+/// What to do about an entry that does not have its checksums.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OnMismatch {
+    Reject,
+    /// Only for an entry that is known to have been written completely.
+    Correct,
+}
+
 impl Log {
     /// Calls `apply` with the rows of each entry from `from` on and the position after the entry. `from` is the beginning of an
     /// entry or the end of the log. Returns the end of the log.
     ///
     /// # Errors
-    /// [`DiskError::Index`] if an acknowledged entry is damaged or gone; any error of reading the disk, and of `apply`.
+    /// Any error of reading the disk, and of `apply`.
     pub(crate) fn replay(
         &self,
         from: Position,
         mut apply: impl FnMut(&[u8], Position) -> Result<(), DiskError>,
     ) -> Result<Position, DiskError> {
-        let failed = |what: &str, at: Position| DiskError::Index {
-            dir: self.path(at.segment),
-            why: format!("log entry {} at offset {} {what}", at.number, at.offset),
-        };
-        if self.file(from.segment)?.is_none() {
-            return Err(failed("cannot be read because its segment file is missing", from));
-        }
         self.read_from_disk(from.segment)?;
         let mut at = from;
         let mut last: Option<Found> = None;
         loop {
-            let next = match self.entry(at)? {
-                None => self.entry(at.next_segment())?,
-                found => found,
-            };
-            let Some(next) = next else { break };
-            at = next.after;
-            if let Some(before) = last.replace(next) {
+            let mut next = self.following(at, OnMismatch::Reject)?;
+            if next.is_none() {
+                let Some(later) = self.later_entry(at)? else { break };
+                next = self.following(at, OnMismatch::Correct)?;
+                match &next {
+                    Some(found) => self.record_damage(found.header.at, "has a flipped bit, which can be corrected"),
+                    None => self.record_damage(
+                        at,
+                        &format!("is damaged or missing; the log continues with entry {}", later.number),
+                    ),
+                }
+                at = later;
+            }
+            at = next.as_ref().map_or(at, |next| next.after);
+            if let Some(before) = std::mem::replace(&mut last, next) {
                 apply(&before.rows, before.after)?;
             }
         }
-        if self.goes_on(at)? {
-            return Err(failed("is damaged", at));
+        if !self.exists(at.segment) {
+            self.record_damage(at, "cannot be read, because its segment is missing");
         }
         let Some(last) = last else { return Ok(at) };
         if self.has_its_bytes(&last.header)? {
@@ -75,6 +88,18 @@ impl Log {
             "discarding an incomplete entry at the end of the log"
         );
         Ok(last.header.at)
+    }
+
+    /// Describes the damage that replays have met.
+    pub(crate) fn damage(&self) -> Vec<String> {
+        self.damage.lock().clone()
+    }
+
+    fn record_damage(&self, at: Position, what: &str) {
+        let (number, offset, path) = (at.number, at.offset, self.path(at.segment));
+        let what = format!("log entry {number} at offset {offset} of {} {what}", path.display());
+        tracing::error!(what, "found damage in the log of a disk");
+        self.damage.lock().push(what);
     }
 
     /// Syncs the segments from `segment` on and drops them from the page cache. So what a killed process left in the cache
@@ -91,18 +116,34 @@ impl Log {
         sync_parent(&self.path(segment))
     }
 
+    /// Reads the entry that follows the position `at`, in the same segment or at the beginning of the next one.
+    fn following(&self, at: Position, mismatch: OnMismatch) -> Result<Option<Found>, DiskError> {
+        match self.entry(at, mismatch)? {
+            None => self.entry(at.next_segment(), mismatch),
+            found => Ok(found),
+        }
+    }
+
     /// Reads the entry that begins at `at`; returns `None` if there is no valid one.
-    fn entry(&self, at: Position) -> Result<Option<Found>, DiskError> {
+    fn entry(&self, at: Position, mismatch: OnMismatch) -> Result<Option<Found>, DiskError> {
         let Some(file) = self.file(at.segment)? else {
             return Ok(None);
         };
         let block = self.part(&file, at.segment, u64::from(at.offset), BLOCK_BYTES as usize)?;
-        let header = Header::decode(&block).filter(|header| header.at == at);
+        let header = match mismatch {
+            OnMismatch::Reject => Header::decode(&block),
+            OnMismatch::Correct => Header::decode_correcting(&block),
+        };
+        let header = header.filter(|header| header.at == at);
         let Some((header, after)) = header.and_then(|header| Some((header, header.after()?))) else {
             return Ok(None);
         };
-        let rows = self.part(&file, at.segment, header.rows_at(), header.rows_len as usize)?;
-        let right = rows.len() == header.rows_len as usize && checksum::crc(&rows) == header.rows_crc;
+        let mut rows = self.part(&file, at.segment, header.rows_at(), header.rows_len as usize)?;
+        let right = rows.len() == header.rows_len as usize
+            && match mismatch {
+                OnMismatch::Reject => checksum::crc(&rows) == header.rows_crc,
+                OnMismatch::Correct => correct(&mut rows, header.rows_crc),
+            };
         Ok(right.then_some(Found { header, rows, after }))
     }
 
@@ -115,15 +156,15 @@ impl Log {
         Ok(bytes.len() == header.bytes_len as usize && checksum::crc(&bytes) == header.bytes_crc)
     }
 
-    /// Returns whether the log contains a later entry than the one that should begin at `at`.
-    fn goes_on(&self, at: Position) -> Result<bool, DiskError> {
+    /// Returns the position of the first entry that is later than the one that should begin at `at`.
+    fn later_entry(&self, at: Position) -> Result<Option<Position>, DiskError> {
         let is_younger = |header: &Header| header.at.log == at.log && header.at.number > at.number;
-        for segment in self.from(at.segment) {
+        for (index, segment) in self.from(at.segment).into_iter().enumerate() {
             // The missing entry may belong into either of the first two segments, before other entries. Any further segment
             // begins with an entry.
-            let range = match segment - at.segment {
-                0 => u64::from(at.offset)..u64::MAX,
-                1 => 0..u64::MAX,
+            let range = match index {
+                0 if segment == at.segment => u64::from(at.offset)..u64::MAX,
+                0 | 1 => 0..u64::MAX,
                 _ => 0..1,
             };
             let Some(file) = self.file(segment)? else { continue };
@@ -136,26 +177,30 @@ impl Log {
                     found.is_none()
                 })
             })?;
-            if found.is_some() {
-                return Ok(true);
+            if let Some(header) = found {
+                return Ok(Some(header.at));
             }
         }
-        Ok(false)
+        Ok(None)
     }
 
-    /// Calls `see` with the rows of each readable entry of `segment`.
+    /// Calls `see` with the position and the rows of each readable entry of `segment`.
     ///
     /// # Errors
-    /// [`DiskError`] if the segment cannot be read.
-    pub(crate) fn rows_in(&self, segment: u32, mut see: impl FnMut(&[u8])) -> Result<(), DiskError> {
+    /// [`DiskError`] if the segment cannot be read; any error of `see`.
+    pub(crate) fn rows_in(
+        &self,
+        segment: u32,
+        mut see: impl FnMut(Position, &[u8]) -> Result<(), DiskError>,
+    ) -> Result<(), DiskError> {
         let mut entries = Vec::new();
         self.headers(segment, 0..u64::MAX, |header| {
             entries.push(header.at);
             true
         })?;
         for at in entries {
-            if let Some(found) = self.entry(at)? {
-                see(&found.rows);
+            if let Some(found) = self.entry(at, OnMismatch::Reject)? {
+                see(at, &found.rows)?;
             }
         }
         Ok(())

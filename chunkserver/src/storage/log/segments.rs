@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::IoSliceMut;
-use std::os::unix::fs::FileExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -31,6 +31,8 @@ const PART_OF_DISK: u64 = 64;
 const SEGMENT_BYTES_MIN: u64 = 64 << 10;
 /// Most segment files kept open for readers: those of the newest segments, which are read most.
 const OPEN_MAX: usize = 256;
+/// A segment may occupy this much more than its length, for the file system's own records.
+const OVERHEAD_BYTES: u64 = 64 << 10;
 
 /// The segments of a log.
 #[derive(Debug)]
@@ -43,6 +45,8 @@ pub(crate) struct Log {
     /// Held while a segment is created or removed. The next one is created in advance, or else when it is needed.
     making: Mutex<()>,
     recent_reads: Mutex<RecentReads>,
+    /// Describes each damaged or missing entry that a replay has met.
+    pub(super) damage: Mutex<Vec<String>>,
 }
 
 #[derive(Debug, Default)]
@@ -164,6 +168,24 @@ impl Log {
             handles: OpenFiles::default(),
             making: Mutex::default(),
             recent_reads: Mutex::default(),
+            damage: Mutex::default(),
+        }
+    }
+
+    /// Frees the space that the file system has reserved beyond the ends of the segments, and calls `progress` after each segment.
+    /// Nothing may write to the log meanwhile.
+    pub(crate) fn release_excess_space(&self, progress: impl Fn()) {
+        for path in self.from(0).into_iter().map(|number| self.path(number)) {
+            let released = std::fs::metadata(&path).and_then(|meta| {
+                if meta.blocks() * 512 > meta.len() + OVERHEAD_BYTES {
+                    File::options().write(true).open(&path)?.set_len(meta.len())?;
+                }
+                Ok(())
+            });
+            if let Err(error) = released {
+                tracing::warn!(path = %path.display(), %error, "cannot free the unused space of a log segment");
+            }
+            progress();
         }
     }
 
@@ -215,13 +237,11 @@ impl Log {
     }
 
     /// Opens the segment `number` for the [`super::Tail`] and returns its file and the offset from which on it takes no further
-    /// entry. With `make`, a missing segment is created.
-    pub(super) fn to_write(&self, number: u32, make: bool) -> Result<(Arc<File>, u64), DiskError> {
+    /// entry. A missing segment is created.
+    pub(super) fn to_write(&self, number: u32) -> Result<(Arc<File>, u64), DiskError> {
         // From here on it is the last one, and `remove_spares` must not remove it.
         let _one_at_a_time = self.making.lock();
-        if make {
-            self.make_locked(number)?;
-        }
+        self.make_locked(number)?;
         let path = self.path(number);
         let file = File::options().read(true).write(true).open(&path);
         let file = self.add_handle(file.map_err(|e| DiskError::io("open", &path, e))?);
@@ -240,14 +260,17 @@ impl Log {
         self.handles.add(file)
     }
 
-    /// Records that the last entry of the segment `number` ends at `end`.
-    pub(super) fn filled(&self, number: u32, end: u64, is_recyclable: bool) {
-        let mut files = self.files.lock();
-        if let Some(segment) = files.segments.get_mut(&number) {
+    /// Records that an entry has extended the segment `number` to `end`.
+    pub(super) fn grown(&self, number: u32, end: u64) {
+        if let Some(segment) = self.files.lock().segments.get_mut(&number) {
             segment.size = segment.size.max(end);
         }
+    }
+
+    /// Records that the last entry of the segment `number` ends at `end`.
+    pub(super) fn filled(&self, number: u32, end: u64, is_recyclable: bool) {
         if is_recyclable && end >= self.segment_bytes {
-            files.recyclable.insert(number);
+            self.files.lock().recyclable.insert(number);
         }
     }
 
@@ -258,8 +281,18 @@ impl Log {
 
     /// Returns whether the segment `number` still exists. A reader must check this after it has read, because the file may have
     /// been recycled and overwritten meanwhile.
-    fn exists(&self, number: u32) -> bool {
+    pub(super) fn exists(&self, number: u32) -> bool {
         self.files.lock().segments.contains_key(&number)
+    }
+
+    /// Returns whether the segment of `spot` exists and is long enough for it.
+    pub(crate) fn contains(&self, spot: BlobLocation) -> bool {
+        let end = u64::from(spot.offset) + u64::from(spot.length);
+        let files = self.files.lock();
+        files
+            .segments
+            .get(&spot.segment)
+            .is_some_and(|segment| end <= segment.size)
     }
 
     /// Returns the file of the segment `number`; `None` if there is no such segment.

@@ -46,6 +46,15 @@ pub(in crate::storage) fn require_mounted(dir: &Path) -> Result<(), DiskError> {
     mounts::require_mounted(dir).map_err(DiskError::MissingMount)
 }
 
+/// Returns whether `dir` is on another device than the directory above it.
+pub(in crate::storage) fn is_mount_point(dir: &Path) -> Result<bool, DiskError> {
+    let device = |path: &Path| {
+        let meta = std::fs::metadata(path).map_err(|e| DiskError::io("stat", path, e))?;
+        Ok(meta.dev())
+    };
+    Ok(device(dir)? != device(&dir.join(".."))?)
+}
+
 /// Returns the device number of the file system that holds `dir`, or that would hold it if it were created.
 pub(in crate::storage) fn device(dir: &Path) -> Option<u64> {
     let resolved = resolve(dir);

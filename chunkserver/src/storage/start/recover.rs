@@ -5,18 +5,22 @@
 //! gone or has another length is damage, never absence.
 //!
 //! Each file costs a spinning disk a seek. So a disk with many files is compared only after the start, while it serves
-//! (`checks::files`). The same holds for a disk with many small chunks, whose records the start does not read.
+//! (`checks::files`). The same holds for a disk with many small chunks, whose records the start does not read, and for one
+//! whose log has lost some.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use gabion_protocol::ChunkId;
 
 use super::parallel::ProgressCounter;
 use crate::storage::checks::disk_inventory::DiskInventory;
 use crate::storage::chunks::data_dirs::{chunk_path, for_each_file, open_data_dirs};
+use crate::storage::disks::reserve_file::ReserveFile;
 use crate::storage::error::{DiskError, index_error};
-use crate::storage::index::Index;
 use crate::storage::index::record::{Record, State};
+use crate::storage::index::{Index, rebuild};
+use crate::storage::scheduler::Scheduler;
 
 /// Most files of one disk that a start compares with their records: a few seconds on a spinning disk.
 pub(in crate::storage) const FILES_AT_START_MAX: usize = 1000;
@@ -34,15 +38,44 @@ pub struct Recovered {
     pub strangers: u64,
     /// Sealed chunks whose file is gone or has another length, with what is wrong.
     pub damaged: Vec<(ChunkId, Record, String)>,
-    /// Whether the disk has too many files or records to check at the start. No orphans, strangers or damage are known then.
+    /// Whether the disk has too many files or records to check at the start, or its log has lost chunks. No orphans, strangers
+    /// or damage are known then.
     pub has_unchecked_files: bool,
+}
+
+/// Opens the index of the disk in `dir` as [`Index::open`] does, and compares it with the files. A damaged index is rebuilt.
+pub(in crate::storage) fn open_index(
+    dir: &Path,
+    make: bool,
+    kept: &Arc<ReserveFile>,
+    scheduler: &Arc<Scheduler>,
+    pulse: &ProgressCounter,
+) -> Result<(Index, DiskInventory, Recovered), DiskError> {
+    let open = || {
+        let (index, holdings) = (
+            Index::open(dir, make, kept, scheduler, pulse)?,
+            DiskInventory::default(),
+        );
+        pulse.tick();
+        let recovered = recover(dir, &index, &holdings, pulse)?;
+        Ok((index, holdings, recovered))
+    };
+    rebuild::finish(dir)?;
+    match open() {
+        Err(error @ DiskError::IndexDamaged { .. }) => {
+            tracing::error!(%error, "found a damaged index at startup");
+            rebuild::rebuild(dir, pulse)?;
+            open()
+        }
+        opened => opened,
+    }
 }
 
 /// Compares the index and the files of the disk in `dir`, and adds the records to `holdings`.
 ///
 /// # Errors
-/// [`DiskError::Index`] if a record does not decode; any error of reading the index or the directories.
-pub(in crate::storage) fn recover(
+/// [`DiskError::IndexDamaged`] if a record does not decode; any error of reading the index or the directories.
+fn recover(
     dir: &Path,
     index: &Index,
     holdings: &DiskInventory,
@@ -58,7 +91,11 @@ pub(in crate::storage) fn recover(
             files.push(chunk);
         }
     })?;
-    if files.len() > FILES_AT_START_MAX || !has_read_records {
+    if index.lost_blobs > 0 {
+        let (dir, chunks) = (dir.display(), index.lost_blobs);
+        tracing::error!(%dir, chunks, "small chunks are lost, because a log segment is missing or too short");
+    }
+    if files.len() > FILES_AT_START_MAX || !has_read_records || index.lost_blobs > 0 {
         found.has_unchecked_files = true;
         // A disk whose directories cannot be read must stay out of service, instead of reporting all its replicas as damaged.
         return open_data_dirs(dir, || pulse.tick()).map(|()| found);

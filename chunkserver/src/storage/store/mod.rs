@@ -9,6 +9,7 @@ mod access;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::stream::FuturesUnordered;
@@ -123,7 +124,9 @@ impl Store {
             tasks: TaskTracker::new(),
             patience: options.patience,
         }));
-        store.record_recovery(&recovered);
+        for (disk, found) in store.disks().iter().zip(&recovered) {
+            store.record_recovery(disk, found);
+        }
         for (dir, why) in store.shared_disks() {
             let help = "check that every disk is mounted; if the directories are meant to share a file system, set \
                 `allow_shared_disks = true`";
@@ -142,9 +145,12 @@ impl Store {
         layout::shared(staying.filter_map(|disk| Some((disk.dir.as_path(), disk.device?))))
     }
 
-    /// Logs and reports the damaged chunks that recovery has found.
-    fn record_recovery(&self, recovered: &[Recovered]) {
-        for (chunk, record, what) in recovered.iter().flat_map(|found| &found.damaged) {
+    /// Logs and reports the damaged chunks that recovery has found on `disk`.
+    fn record_recovery(&self, disk: &Disk, recovered: &Recovered) {
+        for (chunk, record, what) in &recovered.damaged {
+            // The check after the start finds the replicas whose reports do not fit.
+            disk.has_unchecked_files
+                .fetch_or(!self.takes_reports(), Ordering::Release);
             tracing::error!(%chunk, replica = %record.replica, what, "found damaged replica at startup");
             self.report(*chunk, record.replica, what);
         }
@@ -451,16 +457,34 @@ impl Store {
     }
 
     /// Takes disks that hang or vanish out of service, puts hung ones back when they answer,
-    /// maintains the free space of each, and checks
+    /// maintains the free space of each, rebuilds damaged indexes, and checks
     /// the files that the start has left out. It never returns: drop the future to end it.
     pub async fn watch(&self) {
         let tending = self.0.disks.iter().map(|disk| self.tend(disk));
+        let checking = self.0.disks.iter().map(|disk| self.check_and_rebuild(disk));
         tokio::join!(
             self.watch_time(),
             self.measure_speeds(),
-            self.check_files(),
+            futures_util::future::join_all(checking),
             futures_util::future::join_all(tending)
         );
+    }
+
+    /// Checks the files of `disk`, and rebuilds its index when that is found damaged.
+    async fn check_and_rebuild(&self, disk: &Arc<Disk>) {
+        self.check_files(disk).await;
+        let rebuilt = disk.rebuild_when_damaged().await;
+        let dir = disk.dir.display();
+        match &rebuilt {
+            Ok(recovered) => {
+                self.0.warm.forget_all();
+                self.record_recovery(disk, recovered);
+                tracing::warn!(%dir, "disk has a new index and is back in service");
+            }
+            Err(error) => tracing::error!(%dir, %error, "cannot rebuild the index; the disk stays out of service"),
+        }
+        disk.end_rebuild(rebuilt.is_ok());
+        self.check_files(disk).await;
     }
 
     /// Checks at intervals that `disk` is still there, and maintains its free space. It never returns.

@@ -27,6 +27,8 @@ pub(crate) struct StoreInventory {
     pub(crate) complete: bool,
     /// For each disk that was opened, whether it is in service.
     pub(crate) serving: Vec<bool>,
+    /// The number of disks whose index was found damaged while the server ran.
+    pub(crate) rebuilt_indexes: usize,
 }
 
 /// The replicas of a page of a bucket, and whether there are more after them.
@@ -41,6 +43,7 @@ impl Store {
         };
         for disk in self.disks() {
             stock.serving.push(disk.serves());
+            stock.rebuilt_indexes += usize::from(disk.rebuild.has_begun());
             let inner = disk.holdings.0.lock();
             stock.highest = stock.highest.max(inner.highest);
             stock.highest_number = stock.highest_number.max(inner.highest_number);

@@ -273,9 +273,10 @@ impl Cleaner {
         let mut step = Step::default();
         for segment in chosen {
             let mut spots = Vec::new();
-            self.shared
-                .log
-                .rows_in(*segment, |entry| spots.extend(blob_locations_in(entry)))?;
+            self.shared.log.rows_in(*segment, |_, entry| {
+                spots.extend(blob_locations_in(entry));
+                Ok(())
+            })?;
             for (chunk, spot) in spots {
                 if !self.shared.rows()?.is_at(chunk, spot)? {
                     continue;

@@ -26,7 +26,7 @@ use super::record::{KeyKind, Place, Record, State, chunk_key, setting_key};
 use super::rows::Rows;
 use crate::storage::disks::reserve_file::ReserveFile;
 use crate::storage::disks::space::Space;
-use crate::storage::error::{DiskError, is_resource_error_text};
+use crate::storage::error::{DiskError, index_failure, is_resource_error_text};
 use crate::storage::log::{BlobLocation, Entry, Position, Tail};
 use crate::storage::scheduler::{Scheduler, Work};
 use crate::storage::start::parallel::ProgressCounter;
@@ -311,7 +311,7 @@ impl Writer {
             self.no_room(room.max(1), &why)
         } else {
             tracing::error!(dir = %dir.display(), why, "index write failed; the index will reject further writes");
-            DiskError::Index { dir, why }
+            index_failure(&dir, why)
         };
         self.failed = Some(error.clone());
         error

@@ -88,10 +88,10 @@ fn entries_come_back_in_order_from_any_place() {
     assert_eq!(log.read_cached(spots[3]), Some(blob(12)));
     log.retire(1, 0).unwrap();
     assert_eq!(replayed(dir.path(), places[5]).unwrap().0, all_rows(6..13));
-    let error = replayed(dir.path(), first).unwrap_err();
-    assert!(
-        matches!(error, DiskError::Index { .. }),
-        "there is nothing to go by: {error}"
+    assert_eq!(
+        replayed(dir.path(), first).unwrap().0,
+        all_rows(5..13),
+        "a missing segment is skipped"
     );
 }
 
@@ -145,12 +145,19 @@ fn damage_before_the_end_is_no_end() {
         let spots = append(&mut tail, 1..7);
         let spot = spots[number - 1];
         let (head, rows) = (u64::from(spot.offset) - 20, u64::from(spot.offset + spot.length));
-        for at in [head, rows] {
+        let mut others = all_rows(1..7);
+        others.remove(number - 1);
+        for at in [head, head - 32, head + 19, rows] {
             flip(&log, spot.segment, at);
-            let error = replayed(dir.path(), first).unwrap_err();
-            assert!(error.to_string().contains(&format!("entry {number} ")), "{error}");
-            assert!(matches!(error, DiskError::Index { .. }), "{error}");
+            assert_eq!(
+                replayed(dir.path(), first).unwrap(),
+                (all_rows(1..7), tail.at()),
+                "one bit is corrected"
+            );
+            flip(&log, spot.segment, at ^ 1);
+            assert_eq!(replayed(dir.path(), first).unwrap(), (others.clone(), tail.at()));
             flip(&log, spot.segment, at);
+            flip(&log, spot.segment, at ^ 1);
         }
         // A chunk's bytes are its own matter: its CRCs tell.
         flip(&log, spot.segment, u64::from(spot.offset) + 7);
@@ -170,10 +177,17 @@ fn damage_of_a_whole_segment_is_no_end() {
         tail.append(&entry, &rows(u64::from(number))).unwrap();
     }
     for number in 1..4 {
-        flip(&log, number, 9);
-        let error = replayed(dir.path(), first).unwrap_err();
-        assert!(error.to_string().contains(&format!("entry {number} ")), "{error}");
-        flip(&log, number, 9);
+        let flip_two_bits = || (9..11).for_each(|at| flip(&log, number, at));
+        flip_two_bits();
+        let (damaged, mut replayed) = (Log::open(dir.path()).unwrap(), 0);
+        let count = |_: &[u8], _| {
+            replayed += 1;
+            Ok(())
+        };
+        assert_eq!(damaged.replay(first, count).unwrap(), tail.at());
+        assert_eq!(replayed, 3);
+        assert!(damaged.damage()[0].starts_with(&format!("log entry {number} ")));
+        flip_two_bits();
     }
     assert_eq!(replayed(dir.path(), first).unwrap().0, all_rows(1..5));
 }
@@ -187,7 +201,11 @@ fn all_rows_of_a_segment_are_found_but_for_damaged_ones() {
     let spots = append(&mut tail, 1..7);
     let found = |segment| {
         let mut found = Vec::new();
-        log.rows_in(segment, |rows| found.push(rows.to_vec())).unwrap();
+        let add = |_, rows: &[u8]| {
+            found.push(rows.to_vec());
+            Ok(())
+        };
+        log.rows_in(segment, add).unwrap();
         found
     };
     assert_eq!((found(1), found(2)), (all_rows(1..5), all_rows(5..7)));
