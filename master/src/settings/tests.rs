@@ -61,7 +61,11 @@ fn refusal(survey: &Survey, key: &str, value: Option<&str>) -> String {
 
 #[test]
 fn every_setting_has_a_row_and_survives_being_written_as_text() {
-    let config = config(&[("cluster.level", "2"), ("raft.keep_log_size", "1GiB")]);
+    let config = config(&[
+        ("cluster.level", "2"),
+        ("cluster.max_retention", "9d"),
+        ("raft.keep_log_size", "1GiB"),
+    ]);
     let values = values(&config);
     let rows: BTreeSet<_> = SETTINGS.iter().map(|setting| setting.key).collect();
     assert_eq!(rows, values.keys().map(String::as_str).collect());

@@ -122,7 +122,7 @@ fn the_key_of_a_bucket_can_add_protection_but_not_remove_it() {
         bypassing(request).key(limited).fails(403, "AccessDenied");
     }
     delete().fails(403, "AccessDenied");
-    retain(&s3, version, "GOVERNANCE", 400).key(limited).ok();
+    retain(&s3, version, "GOVERNANCE", 366).key(limited).ok();
     bypassing(retain(&s3, version, "GOVERNANCE", 1)).ok();
 
     hold("ON").key(limited).ok();

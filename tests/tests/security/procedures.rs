@@ -31,7 +31,7 @@ fn a_team_is_added_and_one_of_its_keys_is_revoked() {
         outputs.pop().unwrap()
     };
 
-    follow("Require a grant for every client key");
+    follow("Close an upgraded cluster");
     cluster.gabion().args(["mkdir", "/x"]).run().fails(DENIED, &["tester"]);
     assert_eq!(follow("Add a team"), "key     ann\nrole    client\nmanage  /teams/a\n");
     run("gabion --key-file ci.key touch /teams/a/f").ok();

@@ -435,18 +435,20 @@ async fn a_new_cluster_does_not_rise_past_a_chunkserver_that_it_has_not_heard_fr
 }
 
 #[gabion_simulated_kernel::test]
-async fn a_new_cluster_whose_master_starts_late_does_not_stay_open() {
-    let mut cluster = Cluster::of(3);
+async fn a_new_cluster_that_misses_a_master_does_not_stay_open() {
+    let mut cluster = low(3);
+    let masters = cluster.start().await;
+    let mut client = cluster.client().await;
+    stop(masters).await;
     for config in &mut cluster.configs {
-        config.cluster.default_access = DefaultAccess::None;
+        (config.cluster.level, config.cluster.default_access) = (None, DefaultAccess::None);
     }
     let mut masters = Vec::new();
     for config in &cluster.configs[..2] {
         masters.push(start(config).await.unwrap());
     }
-    let mut client = cluster.client().await;
-    let early = tokio::time::timeout(Duration::from_secs(3), client.run(mkdir("/a"))).await;
-    assert!(!matches!(early, Ok(Ok(_))), "{early:?}");
+    let early = tokio::time::timeout(Duration::from_secs(10), client.run(mkdir("/a"))).await;
+    assert!(early.is_err(), "the first change did not wait: {early:?}");
 
     masters.push(start(&cluster.configs[2]).await.unwrap());
     let mut operator = cluster.peer(Role::Operator, "root");
@@ -456,7 +458,7 @@ async fn a_new_cluster_whose_master_starts_late_does_not_stay_open() {
     while !matches!(operator.ask(&list).await, Ok(Response::KeyList(keys)) if keys.default == DefaultAccess::None) {
         polling.pause().await;
     }
-    let refused = cluster.client().await.run(mkdir("/a")).await.unwrap_err();
+    let refused = client.run(mkdir("/b")).await.unwrap_err();
     assert_eq!(refused.code, ErrorCode::WrongRole);
     stop(masters).await;
 }

@@ -134,6 +134,8 @@ impl Server {
         let rest = PRINTED_AS_AUTO.iter().fold(rest.to_owned(), |rest, (key, size)| {
             rest.replace(&format!("\n{key} = \"{size}\"\n"), &format!("\n{key} = \"auto\"\n"))
         });
+        // Since release 0.5.0, a new cluster requires TLS.
+        let rest = rest.replace("\ntls = \"prefer\"\n", "\ntls = \"require\"\n");
         self.prints(self.tool().arg("--config").arg(&new), &rest);
     }
 }

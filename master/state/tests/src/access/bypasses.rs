@@ -47,6 +47,7 @@ fn a_key_cannot_append_a_chunk_from_the_pool_of_another_key() {
 fn an_old_upload_cannot_copy_what_was_deleted_before_a_grant() {
     let (mut machine, mut ann, mut root) = confined();
     root.put(&mut machine, "/t/b/secret");
+    machine.change_keys(grant("ann", "/t/a", Right::Manage));
     let upload = ann.begin(&mut machine, open("/t/a/copy", 0));
     let part = |at| ClientCommand::CopyExtents {
         upload,

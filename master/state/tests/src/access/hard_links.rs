@@ -92,7 +92,7 @@ fn a_removed_name_gives_no_right_to_a_file_that_lives_on() {
 
 #[test]
 fn a_file_that_is_kept_open_does_not_reveal_its_name_in_another_teams_trash() {
-    let (mut machine, [mut root, mut bob], file) = shared(Right::Write);
+    let (mut machine, [mut root, mut bob], file) = shared(Right::Manage);
     root.run_all(&mut machine, [discard("/t/a")]);
     bob.run_all(&mut machine, [remove_but_keep_open("/t/b/f"), truncate(file)]);
     assert_eq!(

@@ -31,7 +31,7 @@ impl Feature for Grants {
     async fn step(&mut self, tree: &mut Tree) {
         if tree.settings.insert(Self::NAME) {
             for key in ["team", "mount0", "mount1"] {
-                tree.site.grant(key, Some(Right::Write)).await;
+                tree.site.grant(key, Some(Right::Manage)).await;
             }
         }
         self.check(tree).await;
