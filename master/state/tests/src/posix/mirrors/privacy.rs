@@ -105,6 +105,33 @@ fn a_directory_opens_only_after_its_secrets_are_gone() {
 }
 
 #[test]
+fn a_file_opens_only_after_its_secret_bytes_are_gone() {
+    let (mut source, mut target) = pair_at(Feature::SafeDefaults);
+    put(&mut source, "/m/f", b"x");
+    source.chmod("/m/f", 0o600);
+    // One change compares at most 500 extents, so the end of this file changes in a later step than its mode.
+    for offset in 1..600 {
+        source.write_at("/m/f", offset, b"x").unwrap();
+        if offset % 200 == 199 {
+            target.follow(&mut source);
+        }
+    }
+    source.write_at("/m/f", 599, b"y").unwrap();
+    source.chmod("/m/f", 0o644);
+    target.begin(&mut source);
+    assert!(!target.receive(&source, UNLIMITED, 1));
+    let mode = |world: &World| {
+        key::require(&world.machine.rows, &InodeKey(world.inode_at("/m/f")))
+            .unwrap()
+            .mode
+    };
+    assert_eq!(target.mirror().round.unwrap().cursor.unwrap().offset, Some(500));
+    assert_eq!(mode(&target), 0o600);
+    target.complete(&source);
+    assert_eq!(mode(&target), 0o644);
+}
+
+#[test]
 fn a_rollback_opens_a_directory_only_after_its_new_secrets_are_gone() {
     stays_private(|source| {
         source.chmod("/m/public", 0o700);

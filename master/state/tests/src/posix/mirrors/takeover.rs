@@ -1,12 +1,14 @@
 //! A target takes over keys, quotas and schedules. Nothing may open access early, outside the mirror, or after a withdrawal.
 
-use gabion_protocol::access::Right;
+use gabion_protocol::access::hidden::HIDDEN_PREFIX;
+use gabion_protocol::access::s3::KEYS_DIRECTORY;
+use gabion_protocol::access::{Right, S3_SECRET_ATTRIBUTE};
 use gabion_protocol::keys::{Identity, Secret};
 use gabion_protocol::messages::master::{KeyChange, Period, QuotaChange, QuotaLimits, ScheduleRule, SnapshotChange};
 use gabion_state::access::keys::{self, Standing};
 use gabion_state::key::{QuotaKey, ScheduleKey, TakenKey, TakeoverKey};
 use gabion_state::mirrors::condition;
-use gabion_state::mirrors::takeover::{export, guests, readiness};
+use gabion_state::mirrors::takeover::{export, guests, readiness, s3_keys};
 use gabion_state::reply::MirrorRefusal;
 
 use super::*;
@@ -536,4 +538,52 @@ fn a_new_grant_does_not_open_the_older_copy_of_a_rehearsal() {
     away.act(takeover(TakeoverAction::Rehearse(None))).unwrap();
     away.act(MirrorAction::Promote).unwrap();
     assert_eq!(away.right(&guest("ann"), "/m/a"), Some(Right::Write));
+}
+
+#[test]
+fn a_new_s3_key_waits_for_its_files() {
+    let (mut home, mut away) = sites();
+    for world in [&mut home, &mut away] {
+        let pair = TakeoverAction::Pair {
+            secret: Secret([9; 32]),
+            accepts_keys: false,
+            s3: Some(S3Place::Parent),
+            excluded: Vec::new(),
+        };
+        world.act(takeover(pair)).unwrap();
+    }
+    home.run(mkdir(&format!("/{KEYS_DIRECTORY}"))).unwrap();
+    away.follow_with_items(&mut home, 100);
+    let add_key = |home: &mut World, name: &str| {
+        let at = format!("/{KEYS_DIRECTORY}/{name}");
+        home.edit_at(&at, create_file()).unwrap();
+        let (rows, file) = (&home.machine.rows, home.inode_at(&at));
+        let mut attributes = key::Attributes {
+            since: key::require(rows, &InodeKey(file)).unwrap().since,
+            ..key::Attributes::default()
+        };
+        let text = format!("{name}\n{{\"bucket\":\"m\"}}");
+        attributes
+            .extended
+            .insert(format!("{HIDDEN_PREFIX}{S3_SECRET_ATTRIBUTE}"), text.into_bytes());
+        home.machine
+            .rows
+            .0
+            .insert(AttributesKey(file).encode(), key::Value::encode(&attributes));
+    };
+    let after_promotion = |away: &World| {
+        let mut away = away.fork();
+        away.act(MirrorAction::Promote).unwrap();
+        let served = s3_keys::guests(&away.machine.rows, &identity("root"), &FsPath::root(), "", usize::MAX);
+        Vec::from_iter(served.unwrap().into_iter().map(|key| key.name))
+    };
+    add_key(&mut home, "early");
+    away.import(&mut home, 100);
+    assert_eq!(after_promotion(&away), [""; 0]);
+    // This key is newer than the snapshot on offer.
+    add_key(&mut home, "late");
+    away.follow_with_items(&mut home, 100);
+    assert_eq!(after_promotion(&away), ["early"]);
+    away.follow_with_items(&mut home, 100);
+    assert_eq!(after_promotion(&away), ["early", "late"]);
 }
