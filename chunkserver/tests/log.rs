@@ -1,7 +1,7 @@
 //! The disk's log, where small chunks' bytes are: what a kill leaves, and room that comes back.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::time::Duration;
 
 use crate::common::cluster::{HANG_TIMEOUT, until};
@@ -184,15 +184,9 @@ async fn segments_on_xfs_occupy_no_more_than_their_length() {
     assert!(excess() < 1 << 20, "{} bytes are wasted", excess());
 
     // This is how release 0.4.0 has left its segments.
-    segment
-        .write_all_at(&[0; 4096], segment.metadata().unwrap().len())
-        .unwrap();
-    segment.sync_data().unwrap();
-    assert!(
-        excess() >= 1 << 20,
-        "inconclusive: XFS has reserved only {} bytes",
-        excess()
-    );
+    let length = segment.metadata().unwrap().len();
+    rustix::fs::fallocate(&segment, rustix::fs::FallocateFlags::KEEP_SIZE, length, 2 * length).unwrap();
+    assert!(excess() > length);
     let store = open(&xfs.mount);
     assert!(excess() < 1 << 20, "{} bytes are still wasted", excess());
     assert_there(&store, &Vec::from_iter(0..100)).await;

@@ -230,10 +230,7 @@ mod tests {
             gabion_simulated_kernel::disk::mount(dir.path(), 64 << 20);
             let store = open(&[dir.path()]);
             for counter in 1..=10 {
-                store
-                    .put_small(new(counter, 1), packet(counter, 300_000))
-                    .await
-                    .unwrap();
+                write(&store, new(counter, 1), &packet(counter, 300_000)).await;
             }
             store.close().await;
             drop(store);
@@ -251,10 +248,7 @@ mod tests {
             assert!(!store.may_report_digests());
             // New chunks must not take the place of the lost ones.
             for counter in 11..=13 {
-                store
-                    .put_small(new(counter, 1), packet(counter, 300_000))
-                    .await
-                    .unwrap();
+                write(&store, new(counter, 1), &packet(counter, 300_000)).await;
             }
             let masters = async {
                 while store.stock().replicas > 13 - lost.len() as u64 {
