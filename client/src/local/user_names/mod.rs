@@ -1,12 +1,13 @@
 //! The users and groups of this machine: their names, which the cluster stores, and their numbers. The C library is asked, so
 //! they may come from a directory service such as LDAP.
 
+mod groups;
 mod lookups;
 
 use std::sync::Arc;
 
 use gabion_protocol::permissions::Class;
-use nix::unistd::{Gid, Group, Uid, User};
+use nix::unistd::{Uid, User};
 
 use lookups::{Answer, Lookups};
 
@@ -147,8 +148,8 @@ impl UserNames {
             ),
             groups: Names::new(
                 "/etc/group",
-                |gid| answer(Group::from_gid(Gid::from_raw(*gid)), |group| intact(group.name)),
-                |name| answer(Group::from_name(name), |group| Some(group.gid.as_raw())),
+                |gid| answer(groups::by_number(*gid), |group| intact(group.name)),
+                |name| answer(groups::by_name(name), |group| Some(group.number)),
             ),
         }
     }
