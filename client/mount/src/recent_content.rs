@@ -3,7 +3,7 @@
 //!
 //! With a disk cache, an entry also says where a file that has been read lies there. Reading it again then needs no query.
 //!
-//! An entry belongs to one generation of one inode. Its checksum must match too, because a restore of the masters reuses generations.
+//! An entry belongs to one generation of one inode. Its checksum and time must match too, because a restore of the masters reuses generations.
 
 use bytes::Bytes;
 use gabion_client::{CachedFile, Metadata};
@@ -21,6 +21,7 @@ const ENTRY_BYTES: usize = 160;
 pub(crate) struct Version {
     generation: u32,
     crc: Option<u32>,
+    modified_ms: i64,
 }
 
 impl Version {
@@ -28,6 +29,7 @@ impl Version {
         Self {
             generation: file.generation,
             crc: file.entry.known_crc(),
+            modified_ms: file.entry.modified_ms,
         }
     }
 }
@@ -102,5 +104,20 @@ impl RecentContent {
             kept.in_memory.take_if(|bytes| end >= bytes.len() as u64);
             content
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reused_generation_with_an_equal_checksum_is_other_content() {
+        let (recent, mut file) = (RecentContent::new(1 << 20), crate::cache::tests::file(5, 3));
+        file.entry.crc = checksum::crc(b"old");
+        recent.keep(Node(2), &file, "old".into());
+        assert!(recent.read(Node(2), Version::of(&file), 0).is_at_hand());
+        file.entry.modified_ms += 1;
+        assert!(!recent.read(Node(2), Version::of(&file), 0).is_at_hand());
     }
 }

@@ -22,13 +22,8 @@ impl ContentState {
     /// Returns whether `later` looks like the same content, or like the same content after appends. Only the CRC of the whole
     /// file can tell an append from a longer rewrite.
     pub(super) fn is_continued_by(self, later: Self) -> bool {
-        match (self.crc, later.crc) {
-            (Some(crc), Some(later_crc)) => {
-                later.length > self.length || (later.length, later_crc) == (self.length, crc)
-            }
-            // An overwrite has made a checksum unknown, so any change may have been another overwrite.
-            _ => self == later,
-        }
+        // An overwrite makes the checksum unknown. Other content can have an equal checksum, so the time must be equal too.
+        self == later || (self.crc.and(later.crc).is_some() && later.length > self.length)
     }
 }
 
@@ -37,17 +32,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_file_with_a_checksum_may_change() {
+    fn only_a_file_with_a_checksum_may_grow() {
         let state = |length, crc, modified_ms| ContentState {
             length,
             crc,
             modified_ms,
         };
         let (known, unknown) = (state(5, Some(1), 0), state(5, None, 0));
-        for later in [known, state(5, Some(1), 9), state(6, Some(2), 9)] {
+        for later in [known, state(6, Some(2), 9)] {
             assert!(known.is_continued_by(later), "{later:?}");
         }
-        for later in [unknown, state(5, Some(2), 0), state(4, Some(2), 9), state(6, None, 9)] {
+        for later in [
+            unknown,
+            state(5, Some(1), 9),
+            state(5, Some(2), 0),
+            state(4, Some(2), 9),
+            state(6, None, 9),
+        ] {
             assert!(!known.is_continued_by(later), "{later:?}");
         }
         assert!(unknown.is_continued_by(unknown));
