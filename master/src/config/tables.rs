@@ -63,8 +63,7 @@ settings! {
         default_access: DefaultAccess = DefaultAccess::None => change(Fixed(
             "The default access has a command of its own. To change it, see `gabion admin key default --help`"
         )),
-        /// Where the file locks of mounts apply: `"cluster"` or `"local"`. A cluster that began below feature level 3 uses
-        /// `"local"` until you change it.
+        /// Where the file locks of mounts apply: `"cluster"` or `"local"`. Below feature level 3, they are always local.
         locks: LockScope = LockScope::Cluster => change(Stored(
             "A change applies to new mounts only, so remount those that are running"
         )),

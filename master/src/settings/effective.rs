@@ -1,5 +1,6 @@
 //! Combines a master's configuration with the settings that the cluster has stored.
 
+use gabion_protocol::Feature;
 use gabion_protocol::config::{Size, Span};
 use gabion_protocol::ids::Timeline;
 use gabion_protocol::locks::LockScope;
@@ -60,9 +61,13 @@ impl ClusterState {
         }
     }
 
-    /// Returns where file locks apply.
+    /// Returns where the file locks of new mounts apply.
     pub(crate) fn locks(&self) -> LockScope {
-        self.chosen_locks().unwrap_or(LockScope::Local)
+        match self.chosen_locks() {
+            Some(scope) => scope,
+            None if self.level >= Feature::Locks.level() => LockScope::Cluster,
+            None => LockScope::Local,
+        }
     }
 
     /// Returns the TLS mode. A mode that only a newer program knows counts as the strictest.

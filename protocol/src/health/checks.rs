@@ -341,10 +341,10 @@ checks! {
         "Finish the task, or undo it.";
     LOCKS_LOCAL: Note, exit 0, grace 0,
         "The cluster was upgraded from a release without locks across machines, and `cluster.locks` has not been set.",
-        "File locks apply only within each mount. Two machines can hold the same lock, and can corrupt a database that \
-         they share.",
-        "Upgrade all mounts, run `gabion admin config set cluster.locks cluster --apply`, and remount them. To keep \
-         local locks and clear this note, set `cluster.locks` to `local`.";
+        "New mounts share their file locks, but a mount from before the upgrade keeps its locks to itself. Two machines \
+         can then hold the same lock.",
+        "Upgrade the older mounts, unmount them and mount them again. Then clear this note with \
+         `gabion admin config set cluster.locks cluster --apply`.";
 }
 
 impl Check {

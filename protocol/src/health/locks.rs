@@ -10,7 +10,7 @@ use crate::messages::master::Finding;
 #[must_use]
 pub fn lock_scope_finding(level: u32, chosen: Option<LockScope>) -> Option<Finding> {
     let is_open = level >= Feature::Locks.level() && chosen.is_none();
-    let summary = "file locks apply only within each mount".to_owned();
+    let summary = "mounts from before the upgrade may still have local file locks".to_owned();
     let command = "admin config set cluster.locks cluster";
     finding(&LOCKS_LOCAL, is_open.into(), summary, Vec::new(), command)
 }

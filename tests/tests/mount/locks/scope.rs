@@ -1,4 +1,4 @@
-//! Locks apply across machines in a new cluster. They stay local where a mount or an upgraded cluster says so.
+//! Locks apply across machines, unless a mount or the cluster's setting says otherwise.
 
 use gabion_tests::mount::Mount;
 use gabion_tests::{Cluster, DEADLINE, until};
@@ -40,7 +40,7 @@ fn a_new_cluster_shares_locks_unless_the_mount_or_the_setting_says_otherwise() {
 }
 
 #[test]
-fn an_upgraded_cluster_keeps_local_locks_until_its_operator_decides() {
+fn an_upgraded_cluster_shares_locks_without_a_setting() {
     needs!();
     let cluster = Cluster::plan()
         .masters(1)
@@ -49,12 +49,11 @@ fn an_upgraded_cluster_keeps_local_locks_until_its_operator_decides() {
         .start();
     assert!(!locks_are_shared(&cluster, &[]));
     admin(&cluster, "upgrade finish --apply").ok();
-    assert!(!locks_are_shared(&cluster, &[]));
-    until("health points it out", DEADLINE, || {
+    assert!(locks_are_shared(&cluster, &[]));
+    until("health points out older mounts", DEADLINE, || {
         admin(&cluster, "health").text().contains("LOCKS_LOCAL").then_some(())
     });
     admin(&cluster, "health --wait 2m").ok();
     admin(&cluster, "config set cluster.locks cluster --apply").ok();
-    assert!(locks_are_shared(&cluster, &[]));
     cluster.await_no_finding("LOCKS_LOCAL");
 }
