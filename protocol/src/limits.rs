@@ -238,9 +238,10 @@ pub const HOLDER_GRANTS_MAX: usize = 10_000;
 pub const KEY_LOCK_GRANTS_MAX: u64 = 250_000;
 /// Grants that a holder can always have, and by which it may exceed [`KEY_LOCK_GRANTS_MAX`] **[format]**.
 pub const HOLDER_GRANTS_STEP: u64 = 100;
-/// Begins the names of the extended attributes that programs can use in a mount.
+/// Begins the names of the extended attributes that belong to users and their programs.
 pub const USER_ATTRIBUTE_PREFIX: &str = "user.";
-/// Bytes of those attributes up to which they come with a mount's listings. Samba reads its own for every listed file.
+/// Bytes of the [attributes that a mount shows](crate::permissions::is_shown_by_mounts) up to which they come with its listings.
+/// Samba reads its own for every listed file.
 pub const LISTED_ATTRIBUTES_BYTES_MAX: usize = 512;
 /// Sessions of one confined key **[format]**.
 pub const KEY_SESSIONS_MAX: u64 = 1_000_000;

@@ -30,6 +30,21 @@ pub const ACL_ATTRIBUTES: [&str; 2] = [ACCESS_ACL, DEFAULT_ACL];
 /// The attribute in which Samba stores the ACL of Windows. Only Samba applies it, and the mode may allow much more.
 pub const WINDOWS_ACL: &str = "security.NTACL";
 
+/// Returns whether programs can use the extended attribute `name` in a mount.
+///
+/// File servers restrict access with attributes such as [`WINDOWS_ACL`], so they must see them. The attributes that the kernel
+/// itself obeys are left out: every client may set them, and they would give privileges on the machine that mounts.
+#[must_use]
+pub fn is_shown_by_mounts(name: &str) -> bool {
+    let is_for_kernel = |name: &str| {
+        ["apparmor", "capability", "evm", "ima", "selinux"].contains(&name)
+            || name.starts_with("SMACK64")
+            || name.starts_with("bpf.")
+    };
+    name.starts_with(crate::limits::USER_ATTRIBUTE_PREFIX)
+        || name.strip_prefix("security.").is_some_and(|name| !is_for_kernel(name))
+}
+
 /// The bits of a mode that apply to the owner.
 pub const OWNER_BITS: u32 = 0o700;
 /// The bits of a mode that allow reading, writing and executing.

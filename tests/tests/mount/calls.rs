@@ -117,6 +117,7 @@ fn extended_attributes_and_what_is_refused() {
         ("setxattr('f', 'user.b', b'2', XATTR_REPLACE)", "ENODATA"),
         ("setxattr('f', 'user.b', bytes(65536))", "ENOSPC"),
         ("setxattr('f', 'trusted.a', b'')", "ENOTSUP"),
+        ("setxattr('f', 'security.ima', b'1')", "ENOTSUP"),
         ("removexattr('f', 'user.a'); getxattr('f', 'user.a')", "ENODATA"),
         ("removexattr('f', 'user.a')", "ENODATA"),
         ("link('d', 'g')", "EPERM"),
@@ -129,6 +130,27 @@ fn extended_attributes_and_what_is_refused() {
     ] {
         program.fails(call, errno);
     }
+}
+
+#[test]
+fn a_file_server_sees_the_attributes_by_which_it_restricts_access() {
+    needs!();
+    let cluster = Cluster::plan()
+        .masters(1)
+        .master_tables(super::leases::ALWAYS_LEASED)
+        .start();
+    let mounts = [(); 2].map(|()| Mount::start(&cluster, &[]));
+    let [mut writer, mut reader] = mounts.each_ref().map(Mount::program);
+    // Only small attributes come with a listing.
+    for length in [8, 2000] {
+        writer.run(&format!(
+            "Path('f').touch(); setxattr('f', 'security.NTACL', bytes({length}))"
+        ));
+        let seen = reader.run("listdir(), listxattr('f'), len(getxattr('f', 'security.NTACL'))");
+        assert_eq!(seen, format!("(['f'], ['security.NTACL'], {length})"));
+    }
+    writer.run("removexattr('f', 'security.NTACL')");
+    reader.fails("getxattr('f', 'security.NTACL')", "ENODATA");
 }
 
 #[test]

@@ -1,9 +1,8 @@
-//! Extended attributes. Programs can use those of `user.`, and [ACLs](super::acls). Others would grant rights, and every client may
-//! set any.
+//! Extended attributes. Programs can use [ACLs](super::acls), and the attributes that [`is_shown_by_mounts`] accepts.
 
 use gabion_client::{AttributeChange, AttributeFilter, Metadata};
 use gabion_protocol::Feature;
-use gabion_protocol::limits::USER_ATTRIBUTE_PREFIX;
+use gabion_protocol::permissions::is_shown_by_mounts;
 
 use super::tables::Filesystem;
 use crate::attributes::Update;
@@ -21,7 +20,7 @@ impl Filesystem {
             .leases
             .known(place.base)
             .filter(Metadata::has_all_user_attributes);
-        known.filter(|_| !is_queued && context.client.is_known_at_level(Feature::Permissions.level()))
+        known.filter(|_| !is_queued && context.client.is_known_at_level(Feature::SafeDefaults.level()))
     }
 
     /// Returns `node` with at least the attributes that `filter` selects.
@@ -35,10 +34,10 @@ impl Filesystem {
         }
     }
 
-    /// Returns the value of an extended attribute. The kernel and `ls` ask for those of other namespaces all the time,
+    /// Returns the value of an extended attribute. The kernel and `ls` ask for the kernel's own attributes all the time,
     /// which costs no query.
     pub(crate) async fn xattr(&self, node: Node, name: &str, caller: Caller) -> Result<Vec<u8>> {
-        if name.starts_with("security.") {
+        if is_for_kernel(name) {
             return Err(Errno::ENODATA);
         }
         if let Some(kind) = self.acl_kind(name) {
@@ -53,7 +52,7 @@ impl Filesystem {
         let found = self.with_attributes(node, AttributeFilter::All, caller).await?;
         let acls = self.acl_names(&found);
         let names = found.attributes.extended.into_iter().map(|(name, _)| name);
-        Ok(names.filter(|name| name.starts_with(USER_ATTRIBUTE_PREFIX)).chain(acls))
+        Ok(names.filter(|name| is_shown_by_mounts(name)).chain(acls))
     }
 
     /// Sets an extended attribute. With `must_exist`, that fails unless the attribute exists (`true`) or is missing (`false`).
@@ -85,7 +84,7 @@ impl Filesystem {
     }
 
     pub(crate) async fn remove_xattr(&self, node: Node, name: &str, user: u32) -> Result<()> {
-        if name.starts_with("security.") {
+        if is_for_kernel(name) {
             return Err(Errno::ENODATA);
         }
         if let Some(kind) = self.acl_kind(name) {
@@ -116,8 +115,12 @@ impl Filesystem {
     }
 }
 
+fn is_for_kernel(name: &str) -> bool {
+    name.starts_with("security.") && !is_shown_by_mounts(name)
+}
+
 fn supported(name: &str) -> Result<String> {
-    name.starts_with(USER_ATTRIBUTE_PREFIX)
+    is_shown_by_mounts(name)
         .then(|| name.to_owned())
         .ok_or(Errno::EOPNOTSUPP)
 }

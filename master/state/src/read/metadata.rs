@@ -3,13 +3,14 @@
 use gabion_protocol::Feature;
 use gabion_protocol::access::hidden::HIDDEN_PREFIX;
 use gabion_protocol::ids::Ino;
-use gabion_protocol::limits::{LISTED_ATTRIBUTES_BYTES_MAX, SNAPSHOT_DIRECTORY, USER_ATTRIBUTE_PREFIX};
+use gabion_protocol::limits::{LISTED_ATTRIBUTES_BYTES_MAX, SNAPSHOT_DIRECTORY};
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{
     AttributeFilter, Attributes, Computed, ComputedFields, FileTime, Metadata, MetadataPage, MetadataQuery,
     MetadataRead, PosixStat, VersionState,
 };
 use gabion_protocol::path::FsPath;
+use gabion_protocol::permissions::is_shown_by_mounts;
 
 use super::handles::own_name;
 use super::{Place, ReadError, absolute, children, inode, snapshot_list};
@@ -80,13 +81,12 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
     let has_use = at.is_none() && inode.is_directory() && filter.wants(Computed::DirectoryUse);
     let directory_use = has_use.then(|| arrival::directory_use(rows, (ino, inode), &stored));
     let wants_ordinary = filter.wants(Computed::Ordinary);
-    let is_of_users = |name: &str| name.starts_with(USER_ATTRIBUTE_PREFIX);
-    let of_users = stored.extended.iter().filter(|(name, _)| is_of_users(name));
+    let of_users = stored.extended.iter().filter(|(name, _)| is_shown_by_mounts(name));
     let are_small =
         of_users.map(|(name, value)| name.len() + value.len()).sum::<usize>() <= LISTED_ATTRIBUTES_BYTES_MAX;
     let wants_users = filter.wants(Computed::UserAttributes);
     let extended = stored.extended.into_iter().filter(|(name, _)| match filter {
-        _ if wants_users && are_small && is_of_users(name) => true,
+        _ if wants_users && are_small && is_shown_by_mounts(name) => true,
         AttributeFilter::None => false,
         AttributeFilter::Named(names) => names.contains(name) || wants_ordinary && !name.starts_with(HIDDEN_PREFIX),
         AttributeFilter::All => !name.starts_with(HIDDEN_PREFIX),

@@ -186,8 +186,8 @@ impl Metadata {
         decode(self.attribute(Computed::Posix.name())?).ok()
     }
 
-    /// Returns whether all attributes whose names begin with `user.` are present. The masters leave them out if they are large. This
-    /// holds only if [`Computed::UserAttributes`] was asked for, of masters that support [`crate::Feature::Permissions`].
+    /// Returns whether all attributes that a mount shows are present. The masters leave them out if they are large. This
+    /// holds only if [`Computed::UserAttributes`] was asked for, of masters that support [`crate::Feature::SafeDefaults`].
     #[must_use]
     pub fn has_all_user_attributes(&self) -> bool {
         self.attribute(Computed::UserAttributes.name()).is_none()
