@@ -72,6 +72,7 @@ impl Access {
             // No configuration of whoever runs the tests.
             .env("HOME", home)
             .env("XDG_CONFIG_HOME", home.join("no-config"))
+            .env("XDG_STATE_HOME", home.join("state"))
     }
 
     /// Returns the value for `GABION_STALL_TIMEOUT`. An empty value selects the default.

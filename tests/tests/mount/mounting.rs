@@ -32,12 +32,23 @@ fn the_helper_takes_the_arguments_of_mount() {
         "cd $L; ln -s $(command -v gabion-mount) mount.gabion; gabion mkdir /d
         options=rw,_netdev,noexec,allow_other,masters=${GABION_MASTERS//,/+},key_file=$GABION_KEY_FILE
         status=0; ./mount.gabion gabion:/none $M -o $options || status=$?; [ $status = 32 ]
-        env -i ./mount.gabion gabion:/d $M -o $options
+        env -i ./mount.gabion gabion:/d $M -o $options,log=$L/log
         findmnt -t fuse.gabion -O noexec,nosuid,allow_other -S gabion:/d -M $M
         ln -s mount.gabion mount.fuse.gabion; remount() { ./mount.fuse.gabion gabion:/d $M -o remount,user_id=0,$1; }
         exec 3> $M/f; fails busy remount ro; exec 3>&-
         remount ro; fails Read-only touch $M/f; fails sync remount rw,sync
         remount rw; findmnt -O rw,nosuid,nodev,allow_other -M $M; fails 'not mounted' ./mount.gabion / $L -o remount
         echo x > $M/f; umount $M; [ $(gabion cat /d/f) = x ]",
+    );
+}
+
+#[test]
+fn a_mount_in_the_background_has_a_private_log() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    Mount::prepare(&cluster).run(
+        r#"cd $L; said=$(XDG_STATE_HOME=$L/state gabion mount $M 2>&1); log=$(echo $L/state/gabion-mount/*-mounted.log)
+        [[ $said == *"the log is $log" ]]; [ $(stat -c %a $log) = 600 ]
+        flock $M/f true; grep 'registered as a holder' $log; gabion umount $M"#,
     );
 }

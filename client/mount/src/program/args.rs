@@ -31,8 +31,8 @@ Examples:
   gabion mount ~/gabion
   # Mount one directory read-only
   gabion mount --read-only /photos ~/photos
-  # Mount for all users of this machine, and keep a log
-  gabion mount --allow-other --log /var/log/gabion-mount.log /mnt/gabion")]
+  # Mount for all users of this machine
+  gabion mount --allow-other /mnt/gabion")]
 pub(crate) struct Arguments {
     /// Directory on the cluster [default: /], followed by the local mount point
     #[arg(value_name = "PATH", required_unless_present = "keep", num_args = 1..=2)]
@@ -92,7 +92,7 @@ pub(crate) struct Arguments {
     /// Stay in the foreground, and log to standard error
     #[arg(short, long)]
     pub(crate) foreground: bool,
-    /// Append the log to this file
+    /// Append the log to this file [default: in /var/log/gabion-mount for root, or else in ~/.local/state/gabion-mount]
     #[arg(long, value_name = "FILE")]
     pub(crate) log: Option<PathBuf>,
     /// Client addresses of the masters; one running master is enough [env: GABION_MASTERS]

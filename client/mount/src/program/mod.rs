@@ -3,10 +3,10 @@
 mod args;
 mod background;
 mod helper;
+mod log;
 mod own_files;
 
 use std::ffi::OsString;
-use std::fs::File;
 use std::io;
 use std::path::Path;
 use std::process::ExitCode;
@@ -25,6 +25,7 @@ use crate::mount_table::{check, device_number, remount, unmount};
 use crate::serve::{Connected, Stop};
 use crate::watcher;
 use args::Arguments;
+use log::Log;
 use own_files::OwnFiles;
 
 /// The systemd unit sets this variable to say that `SIGINT` announces a restart.
@@ -81,7 +82,7 @@ fn serve(arguments: &Arguments) -> Result<(), Failure> {
         OwnFiles::new(arguments.mountpoint()).check_outside(file)?;
     }
     let options = arguments.options()?;
-    let (log, directory) = (open_log(arguments)?, options.directory.clone());
+    let (log, directory) = (log::open(arguments, arguments.mountpoint())?, options.directory.clone());
     // A signal kills the process while it waits for the cluster. Once it mounts, that would leave a dead mount behind.
     let connected = Connected::new(options, arguments.keeper.as_deref())?;
     let stops = signals(&connected.runtime).map_err(|error| Failure::local("listen for", "signals", &error))?;
@@ -91,7 +92,11 @@ fn serve(arguments: &Arguments) -> Result<(), Failure> {
     if !arguments.quiet {
         let (directory, shown) = (text::printable(directory.as_str()), mount.path().display());
         let how = if mount.is_read_only() { ", read-only" } else { "" };
-        note(format_args!("{verb} {directory} at {shown}{how}"));
+        let logging = log.as_ref().map(|log| format!("; the log is {}", log.path.display()));
+        note(format_args!(
+            "{verb} {directory} at {shown}{how}{}",
+            logging.unwrap_or_default()
+        ));
         if mount.hides_files() {
             note(format_args!(
                 "warning: the local directory {shown} is not empty; its files are hidden until you unmount"
@@ -105,7 +110,7 @@ fn serve(arguments: &Arguments) -> Result<(), Failure> {
 
 /// Runs a keeper until a signal ends it.
 fn keep(socket: &Path, arguments: &Arguments) -> Result<(), Failure> {
-    let (log, shown) = (open_log(arguments)?, socket.display());
+    let (log, shown) = (log::open(arguments, socket)?, socket.display());
     let cannot = |error: io::Error| match error.kind() {
         io::ErrorKind::AddrInUse => Failure::code(
             ErrorCode::Exists,
@@ -144,17 +149,9 @@ fn stand_by(socket: &Path, arguments: &Arguments) -> Result<(), Failure> {
         .map_err(|error| Failure::local("hold the mount at", &shown, &error))
 }
 
-fn open_log(arguments: &Arguments) -> Result<Option<File>, Failure> {
-    let log = arguments.log.as_ref().map(|path| {
-        let opened = File::options().append(true).create(true).open(path);
-        opened.map_err(|error| Failure::local("open", path.display(), &error))
-    });
-    log.transpose()
-}
-
 /// Begins to log, and tells the parent or the service manager that this process is ready.
-fn announce_start(log: Option<File>, runtime: &Handle) -> Result<(), Failure> {
-    background::detach(log).map_err(|error| Failure::local("leave", "the terminal", &error))?;
+fn announce_start(log: Option<Log>, runtime: &Handle) -> Result<(), Failure> {
+    background::detach(log.map(|log| log.file)).map_err(|error| Failure::local("leave", "the terminal", &error))?;
     process::init_logging();
     // A task feeds the watchdog.
     let _entered = runtime.enter();
