@@ -13,6 +13,7 @@ use gabion_protocol::Feature;
 use gabion_protocol::limits::{CHUNK_BYTES_DEFAULT, PACKET_BYTES};
 use gabion_protocol::locks::LockScope;
 use gabion_protocol::messages::master::{Edit, EditAction, Mutated};
+use gabion_protocol::output::note;
 use gabion_protocol::permissions::NewMode;
 use gabion_protocol::process::write_time_us;
 use tokio::sync::Semaphore;
@@ -133,10 +134,10 @@ impl Context {
             client = client.with_number(origin.client_number);
         }
         client.open_session().await?;
-        let root = match origin {
+        let root = match origin.map(|origin| Place::from(origin.root.clone())) {
             // The directory may have been renamed since.
-            Some(origin) => Place::from(origin.root.clone()),
-            None => find_root(&client, directory).await?,
+            Some(root) if !is_removed(&client, &root).await => root,
+            Some(_) | None => find_root(&client, directory).await?,
         };
         let is_read_only = options.read_only || root.is_in_snapshot();
         if !is_read_only {
@@ -154,8 +155,16 @@ impl Context {
         );
         let scope = match origin {
             Some(origin) if origin.has_cluster_locks => LockScope::Cluster,
-            None if !options.local_locks => client.lock_scope().await?,
-            Some(_) | None => LockScope::Local,
+            _ if options.local_locks => LockScope::Local,
+            None => client.lock_scope().await?,
+            Some(_) => {
+                if client.lock_scope().await? == LockScope::Cluster {
+                    note(format_args!(
+                        "warning: other machines do not see the file locks of this mount; unmount it and mount it again to change that"
+                    ));
+                }
+                LockScope::Local
+            }
         };
         let has_acls = match origin {
             Some(origin) => origin.negotiated.has_acls(),
@@ -350,6 +359,14 @@ impl Context {
         let entries = self.history.path_to(self.nodes.live(directory))?.into_iter();
         let above = entries.map(|(parent, _)| Some(self.nodes.place(parent).ok()?.base));
         above.chain([Some(directory)]).collect()
+    }
+}
+
+/// Returns whether the mounted directory `root` has been deleted, or is in the trash.
+async fn is_removed(client: &Client, root: &Place) -> bool {
+    match client.at(root.base).stat(&root.path, AttributeFilter::None).await {
+        Ok(found) => found.parent.is_none() && root.base != Ino::ROOT,
+        Err(error) => error.is_not_found(),
     }
 }
 

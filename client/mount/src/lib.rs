@@ -31,6 +31,7 @@
 //! | [`space`], [`times`] | whether a write may be buffered; the clock, and times that do not move when a write is flushed |
 //! | [`files_ahead`], [`recent_content`], [`weighted_lru`] | saving the wait for small files, within a memory limit |
 //! | [`positions`] | where a listing continues |
+//! | [`nfs_delegations`] | reporting an NFS server whose clients read old content |
 //! | [`whiteout`] | renames for overlayfs |
 //!
 //! Invariants:
@@ -56,6 +57,7 @@ mod keeper;
 mod kernel;
 mod locks;
 mod mount_table;
+mod nfs_delegations;
 mod nodes;
 mod options;
 mod owners;

@@ -18,9 +18,10 @@ use tokio_util::sync::CancellationToken;
 use crate::context::Context;
 use crate::filesystem::Filesystem;
 use crate::handover::{Inheritance, Parking, Succession};
-use crate::journal::format::Origin;
+use crate::journal::format::{Origin, SavedPlace};
 use crate::keeper::Link;
 use crate::mount_table::{self, AbortSwitch, Announcer, Claim, OwnMount};
+use crate::nfs_delegations;
 use crate::options::{MEMORY_BYTES_MIN, MountOptions};
 use crate::session::Session;
 use crate::watcher::Watcher;
@@ -99,7 +100,11 @@ impl Connected {
         if let Some(origin) = succession.origin()? {
             // Whatever can fail or take long comes first, while the predecessor still serves.
             let mut connected = Self::connect(options.clone(), Some(&origin))?;
-            connected.inheritance = succession.claim(origin)?;
+            if SavedPlace::from(connected.filesystem.context.nodes.root()) == origin.root {
+                connected.inheritance = succession.claim(origin)?;
+            } else {
+                succession.end_mount("its directory was removed, and another one has taken that path")?;
+            }
             heir = connected.inheritance.is_some().then_some(connected);
         }
         let mut connected = heir.map_or_else(|| Self::connect(options, None), Ok)?;
@@ -195,6 +200,7 @@ impl Connected {
         let switch = number.as_deref().and_then(|number| AbortSwitch::open(number).ok());
         if let Some(number) = &number {
             self.filesystem.context.nested_mounts.attach(number);
+            self.runtime.spawn(nfs_delegations::report(number.clone()));
         }
         let parking = match self.succession.zip(number) {
             Some((succession, number)) => succession

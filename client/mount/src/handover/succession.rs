@@ -90,9 +90,14 @@ impl Succession {
                 format!("unmount it first with `gabion umount {shown}`"),
             ));
         }
+        self.end_mount(&obstacle).map(|()| None)
+    }
+
+    /// Stops the predecessor and ends its mount, which cannot be resumed because of `obstacle`.
+    pub(crate) fn end_mount(&self, obstacle: &str) -> Result<(), Failure> {
         self.wait_for_turn()?;
-        self.discard(&obstacle);
-        Ok(None)
+        self.discard(obstacle);
+        Ok(())
     }
 
     /// Makes the predecessor stop, if it is still running. Returns `None` if the mount has ended, or cannot be resumed.

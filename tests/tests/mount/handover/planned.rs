@@ -192,3 +192,25 @@ fn in_a_full_cluster_the_old_process_serves_until_its_queue_fits() {
     assert_stored_if_closed(&cluster, &mut program);
     assert_eq!(program.run("Path('old').read_text()"), "old");
 }
+
+#[test]
+fn a_restart_shows_the_directory_that_has_replaced_a_removed_one() {
+    needs_resend!();
+    let cluster = small_plan().start();
+    cluster.gabion().args(["mkdir", "/data"]).run().ok();
+    let mut kept = Kept::start(&cluster, &["/data"]);
+    for (name, removal) in [("trashed", "rm -r"), ("deleted", "rm -r --now")] {
+        kept.mount.run(&format!(
+            "touch old; cd /; gabion {removal} /data; gabion mkdir /data; gabion touch /data/{name}"
+        ));
+        let predecessor = kept.mount.replace_process(kept.successor().start());
+        predecessor.unwrap().wait().ok();
+        until("the new directory is mounted", DEADLINE, || {
+            (kept.mount.shell("ls").run().text().trim() == name).then_some(())
+        });
+        until("the keeper has the new mount", DEADLINE, || {
+            let log = std::fs::read_to_string(kept.keeper_log()).ok()?;
+            (log.matches("keeping a mount").count() > 1).then_some(())
+        });
+    }
+}
