@@ -21,7 +21,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 KEEP_SIZE, PUNCH_HOLE, ZERO_RANGE = 1, 2, 16
 AT_FDCWD, RENAME_NOREPLACE, RENAME_EXCHANGE = -100, 1, 2
-ON_PATHS = {"names", "claims"}
+ON_PATHS = {"names", "claims", "linked_claims", "directory_claims"}
 libc = ctypes.CDLL(None, use_errno=True)
 libc.fallocate.argtypes = [ctypes.c_int, ctypes.c_int, ctypes.c_int64, ctypes.c_int64]
 
@@ -108,6 +108,8 @@ GROUPS = {
         "read": lambda client, _: client.read("f"),
     },
     "claims": {"claim": lambda client, _: client.rename("f", "new")},
+    "linked_claims": {"claim": lambda client, _: client.rename("f", "new")},
+    "directory_claims": {"claim": lambda client, _: client.rename("d", "new")},
 }
 
 
@@ -116,6 +118,10 @@ def prepare(top, group):
     for name, data in [("f", b"0123456789"), ("g", b"the other file")][: 2 if group in ("content", "names") else 1]:
         with open(f"{top}/{name}", "wb") as file:
             file.write(data)
+    if group == "linked_claims":
+        os.link(f"{top}/f", f"{top}/g")
+    if group == "directory_claims":
+        os.mkdir(f"{top}/d")
     if group == "xattrs":
         os.setxattr(f"{top}/f", "user.old", b"0")
     if group == "modes":

@@ -80,6 +80,10 @@ fn all_clients_agree_with_write_back() {
 /// Lets every pair of calls in `groups` meet `rounds` times. Each group has its own deadline.
 fn compare_at_once(cluster: &Cluster, options: &[&str], rounds: u64, groups: &str) {
     let mounts = [&[&["--cache", "1h"], options].concat(), options].map(|options| Mount::start(cluster, options));
+    compare_mounts_at_once(&mounts, rounds, groups);
+}
+
+fn compare_mounts_at_once(mounts: &[Mount; 2], rounds: u64, groups: &str) {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/mount/at_once.py");
     for group in groups.split(' ') {
         let shell = mounts[0].shell(&format!(
@@ -105,7 +109,25 @@ fn changes_of_names_at_the_same_moment_happen_one_after_the_other() {
 #[test]
 fn only_one_machine_wins_a_rename() {
     needs!();
-    compare_at_once(&Cluster::borrowed(), &[], scaled(40, 2000), "claims");
+    compare_at_once(
+        &Cluster::borrowed(),
+        &[],
+        scaled(40, 2000),
+        "claims linked_claims directory_claims",
+    );
+}
+
+#[test]
+fn only_one_machine_wins_a_rename_from_outside_the_pid_namespace_of_its_mount() {
+    needs!("unshare");
+    let cluster = Cluster::plan().masters(1).start();
+    let mounts = [(); 2].map(|()| Mount::prepare(&cluster));
+    let script = "cd /; exec unshare --pid --kill-child gabion-mount -f / $M";
+    let _serving = mounts.each_ref().map(|mount| mount.background_shell(script).start());
+    until("the mounts are there", DEADLINE, || {
+        mounts.iter().all(Mount::is_mounted).then_some(())
+    });
+    compare_mounts_at_once(&mounts, scaled(40, 2000), "claims");
 }
 
 #[test]

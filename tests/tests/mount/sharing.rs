@@ -1,6 +1,6 @@
 //! Several clients and one file.
 
-use gabion_tests::mount::Mount;
+use gabion_tests::mount::{Mount, kernel_is_at_least};
 use gabion_tests::{Cluster, DEADLINE, scaled, until};
 
 #[test]
@@ -65,6 +65,70 @@ fn readers_that_race_with_rewrites_get_only_what_was_written() {
     for mut reader in readers {
         reader.finish().unwrap();
         assert_eq!(reader.run("seen - {b'a', b'b', b'z'}"), "{b''}");
+    }
+}
+
+#[test]
+fn threads_that_share_a_descriptor_get_no_zeros_during_truncations() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mounts = [(); 2].map(|()| Mount::start(&cluster, &[]));
+    let [mut writer, mut reader] = mounts.each_ref().map(Mount::program);
+    writer.run("f = open('f', O_CREAT | O_WRONLY); write(f, 300_000 * b'x'); fsync(f)");
+    reader.run("import time; from concurrent.futures import ThreadPoolExecutor; f = open('f', O_RDONLY)");
+    reader.run(
+        "def step(): time.sleep(0.001); data = pread(f, 300_000, 0); return None if b'z' in data else data.count(0)",
+    );
+    reader.begin("list(ThreadPoolExecutor(4).map(lambda _: sum(iter(step, None)), range(4)))");
+    writer.run(&format!(
+        "for _ in range({}): ftruncate(f, 10_001); pwrite(f, 289_999 * b'x', 10_001); fsync(f)",
+        scaled(60, 2000)
+    ));
+    writer.run("pwrite(f, b'z', 0); fsync(f)");
+    assert_eq!(reader.finish().unwrap(), "[0, 0, 0, 0]");
+}
+
+/// MPI-IO promises this after a sync on each side of a barrier.
+#[test]
+fn a_read_after_fsync_sees_what_another_machine_has_synced() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mounts = [(); 2].map(|()| Mount::start(&cluster, &["--cache", "1h"]));
+    let [mut writer, mut reader] = mounts.each_ref().map(Mount::program);
+    writer.run("f = open('f', O_CREAT | O_RDWR)");
+    reader.run("f = open('f', O_RDWR); neighbour = open('f', O_RDONLY)");
+    for (round, offset) in [0, 0, 5000, 10_000, 5000, 15_000].into_iter().enumerate() {
+        let data = format!("data = 5000 * b'{round}'");
+        writer.run(&format!("{data}; pwrite(f, data, {offset}); fsync(f)"));
+        // In every other round, the reader has a write of its own to store.
+        reader.run(&format!(
+            "{data}; {round} % 2 and pwrite(f, data[:1], {offset}); fsync(f); assert pread(f, 5000, {offset}) == data"
+        ));
+    }
+}
+
+#[test]
+fn a_flag_of_one_write_decides_whether_it_appends() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mounts = [(); 2].map(|()| Mount::start(&cluster, &["--cache", "1h"]));
+    let mut programs = mounts.each_ref().map(Mount::program);
+    for program in &mut programs {
+        program.run("f = open('log', O_CREAT | O_RDWR); expected = b''");
+    }
+    // Some of these records cross the end of a page.
+    for round in 0..6 {
+        let record = format!("record = 1500 * b'{round}'; expected += record");
+        programs[round % 2].run(&format!("{record}; pwritev(f, [record], 0, RWF_APPEND); fsync(f)"));
+        programs[1 - round % 2].run(&record);
+    }
+    for program in &mut programs {
+        program.run("fsync(f); assert pread(f, 10_000, 0) == expected");
+    }
+    if kernel_is_at_least((6, 9)) {
+        programs[0]
+            .run("NOAPPEND = 0x20; f = open('log', O_WRONLY | O_APPEND); pwritev(f, [b'x'], 0, NOAPPEND); close(f)");
+        programs[1].run("assert Path('log').read_bytes() == b'x' + expected[1:]");
     }
 }
 

@@ -18,6 +18,8 @@ use crate::nodes::{Node, Place};
 const CALLERS_MAX: NonZeroUsize = NonZeroUsize::new(4096).expect("it is not zero");
 /// A second attempt can end before it opens anything. After this long, an `open` therefore counts as a new call.
 const RETRY_MAX: Duration = Duration::from_secs(30);
+/// The longest pause between two lookups of unknown callers that may belong to one rename.
+const RENAME_PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// Tells the requests of different callers apart.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -66,6 +68,7 @@ struct Lookup {
 struct RenameSource {
     place: Place,
     node: Node,
+    answered: Instant,
     /// The place of a later lookup that has found the same node and was refused, if the kernel may repeat that lookup.
     refused: Option<Place>,
 }
@@ -84,6 +87,10 @@ pub(crate) struct Calls {
     calls: LruCache<CallerId, Call>,
     /// The lock owners for which threads have closed a file. Such an owner is a process.
     processes: LruCache<(Option<u32>, u64), ()>,
+    /// The latest lookup of each node by an unknown caller. Only the node connects the two names of such a caller's rename.
+    unknown_sources: LruCache<Node, Option<RenameSource>>,
+    /// When this mount has last taken a name from each node.
+    unnamed: LruCache<Node, Instant>,
 }
 
 impl Default for Calls {
@@ -91,6 +98,8 @@ impl Default for Calls {
         Self {
             calls: LruCache::new(CALLERS_MAX),
             processes: LruCache::new(CALLERS_MAX),
+            unknown_sources: LruCache::new(CALLERS_MAX),
+            unnamed: LruCache::new(CALLERS_MAX),
         }
     }
 }
@@ -128,8 +137,33 @@ impl Calls {
         }
     }
 
-    /// Checks a lookup that has found `node` at `place`. Fails with `ESTALE` if it may be the second lookup of a
-    /// rename, and another client has moved the file there since the first.
+    fn rename_source(&mut self, caller: &CallerId, node: Node) -> &mut Option<RenameSource> {
+        match caller {
+            CallerId::Thread(_) => &mut self.of(caller).rename_source,
+            CallerId::Unknown(..) => self.unknown_sources.get_or_insert_mut(node, || None),
+        }
+    }
+
+    /// Returns the other place at which `caller` has just found `node`, if its lookup of `place` may be the second one of a rename. That
+    /// lookup has `arrived` at this time.
+    pub(crate) fn other_name(
+        &mut self,
+        caller: &CallerId,
+        place: &Place,
+        node: Node,
+        arrived: Instant,
+    ) -> Option<Place> {
+        // The kernel knows about its own renames and removals.
+        let unnamed = self.unnamed.peek(&node).copied();
+        let source = self.rename_source(caller, node).as_ref()?;
+        let is_same_attempt = source.refused.as_ref().is_none_or(|refused| refused == place)
+            && (matches!(caller, CallerId::Thread(_)) || arrived < source.answered + RENAME_PAUSE_MAX);
+        let may_have_moved = source.node == node && source.place != *place && unnamed < Some(source.answered);
+        (is_same_attempt && may_have_moved).then(|| source.place.clone())
+    }
+
+    /// Checks a lookup that has found `node` at `place`. Fails with `ESTALE` if the node `has_moved` away from its
+    /// [other name](Self::other_name).
     ///
     /// The kernel would take the two names for hard links, and report success without a request. Two machines that claim a file by
     /// renaming it would then both have won. After `ESTALE`, the kernel looks both names up again.
@@ -140,34 +174,35 @@ impl Calls {
         &mut self,
         caller: &CallerId,
         place: &Place,
-        (node, links): (Node, u64),
+        (node, has_moved): (Node, bool),
         was_known: bool,
         now: Instant,
     ) -> Result<()> {
-        // Nothing connects the two names of an unknown caller.
-        if matches!(caller, CallerId::Unknown(..)) {
+        let latest = self.rename_source(caller, node);
+        let Some(source) = latest.take().filter(|_| has_moved) else {
+            *latest = Some(RenameSource {
+                place: place.clone(),
+                node,
+                answered: now,
+                refused: None,
+            });
             return Ok(());
+        };
+        if was_known && source.refused.is_none() {
+            let refused = Some(place.clone());
+            *latest = Some(RenameSource { refused, ..source });
         }
-        let has_moved = |source: &RenameSource| {
-            let is_same_attempt = source.refused.as_ref().is_none_or(|refused| refused == place);
-            links == 1 && source.node == node && source.place != *place && is_same_attempt
-        };
-        let call = self.of(caller);
-        let Some(source) = call.rename_source.take().filter(has_moved) else {
-            let (place, refused) = (place.clone(), None);
-            call.rename_source = Some(RenameSource { place, node, refused });
-            return Ok(());
-        };
         // Any other call starts again too, and an open has then had its only retry.
-        match &mut call.attempt {
+        match &mut self.of(caller).attempt {
             Attempt::SecondOpen(failed, _) => *failed = now,
             other => *other = Attempt::SecondOpen(now, None),
         }
-        if was_known && source.refused.is_none() {
-            let refused = Some(place.clone());
-            call.rename_source = Some(RenameSource { refused, ..source });
-        }
         Err(Errno::ESTALE)
+    }
+
+    /// Records that this mount has renamed `node`, or has removed one of its names.
+    pub(crate) fn took_name(&mut self, node: Node, now: Instant) {
+        self.unnamed.put(node, now);
     }
 
     /// Records that the caller's next lookup cannot be the second one of a rename.
@@ -235,6 +270,7 @@ mod tests {
     use gabion_client::{FsPath, Ino};
 
     use super::*;
+    use crate::callers::Caller;
 
     fn place(name: &str) -> Place {
         Place::new(Ino::ROOT, FsPath::root()).child(name).unwrap()
@@ -253,17 +289,36 @@ mod tests {
         }
     }
 
+    /// Returns whether a lookup of `name` at `now` may find a file that has no other name. `thread` is the caller, if it is known.
+    fn look_up(calls: &mut Calls, thread: Option<u32>, name: &str, was_known: bool, now: Instant) -> bool {
+        let (caller, place) = (Caller { thread, user: 0 }.id(Node(1), name), place(name));
+        let has_moved = calls.other_name(&caller, &place, Node(2), now).is_some();
+        let checked = calls.check_rename_target(&caller, &place, (Node(2), has_moved), was_known, now);
+        checked.is_ok()
+    }
+
     #[test]
     fn a_file_that_moves_between_two_lookups_costs_one_attempt() {
-        for (was_known, expected) in [(false, [true, false, true, true]), (true, [true, false, false, true])] {
-            let (mut calls, caller) = (Calls::default(), CallerId::Thread(1));
-            let look_up = |name| {
-                calls
-                    .check_rename_target(&caller, &place(name), (Node(2), 1), was_known, Instant::now())
-                    .is_ok()
-            };
-            assert_eq!(["old", "new", "new", "new"].map(look_up), expected);
-            assert!(calls.end_open(&caller, Instant::now()));
+        for thread in [Some(1), None] {
+            for (was_known, expected) in [(false, [true, false, true, true]), (true, [true, false, false, true])] {
+                let (mut calls, now) = (Calls::default(), Instant::now());
+                let found = ["old", "new", "new", "new"].map(|name| look_up(&mut calls, thread, name, was_known, now));
+                assert_eq!(found, expected);
+                assert!(calls.end_open(&Caller { thread, user: 0 }.id(Node(1), "new"), now));
+            }
         }
+    }
+
+    #[test]
+    fn a_rename_on_this_mount_or_long_ago_costs_nothing() {
+        for thread in [Some(1), None] {
+            let (mut calls, now) = (Calls::default(), Instant::now());
+            assert!(look_up(&mut calls, thread, "old", true, now));
+            calls.took_name(Node(2), now);
+            assert!(look_up(&mut calls, thread, "new", true, now));
+        }
+        let (mut calls, now) = (Calls::default(), Instant::now());
+        assert!(look_up(&mut calls, None, "old", true, now));
+        assert!(look_up(&mut calls, None, "new", true, now + RENAME_PAUSE_MAX));
     }
 }

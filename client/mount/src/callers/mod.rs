@@ -1,11 +1,11 @@
 //! The threads that send requests, and the system calls that they are making.
 
 mod calls;
-
-use std::sync::LazyLock;
+mod threads;
 
 use crate::nodes::Node;
 pub(crate) use calls::{CallerId, Calls, Retry, Rival};
+pub(crate) use threads::{SystemCall, read_proc, until_scheduled};
 
 /// A thread that waits for the answer to its request.
 #[derive(Debug, Clone, Copy)]
@@ -21,16 +21,4 @@ impl Caller {
         self.thread
             .map_or_else(|| CallerId::Unknown(directory, name.into()), CallerId::Thread)
     }
-}
-
-/// Returns a `file` about `thread` from `/proc`, unless the mount cannot see that thread.
-pub(crate) async fn read_proc(thread: Option<u32>, file: &str) -> Option<String> {
-    // Requests number threads as our own PID namespace does. The `/proc` of an outer namespace lists several ids.
-    static IS_OWN_PROC: LazyLock<bool> = LazyLock::new(|| {
-        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-        let ids = status.lines().find_map(|line| line.strip_prefix("NSpid:"));
-        ids.is_some_and(|ids| ids.split_whitespace().count() == 1)
-    });
-    let path = format!("/proc/{}/{file}", thread.filter(|_| *IS_OWN_PROC)?);
-    Some(String::from_utf8_lossy(&tokio::fs::read(path).await.ok()?).into_owned())
 }

@@ -72,6 +72,8 @@ pub(crate) struct EditOptions {
     pub(crate) is_durable: bool,
     /// The user who writes, if the kernel names one. That need not be the user who has opened the file.
     pub(crate) writer: Option<u32>,
+    /// For an append that has passed through the kernel's pages: the offset at which the kernel has put it.
+    pub(crate) cached_at: Option<u64>,
 }
 
 /// Appends, or one allocation, or other edits.
@@ -86,6 +88,8 @@ pub(super) struct Batch {
     pub(super) is_acknowledged: bool,
     /// Whether a program waits for one of its edits to be durable, so that it must not be queued.
     pub(super) is_awaited: bool,
+    /// Whether the last append may be only the first part of a `write` call, which the kernel has cut at the end of a page.
+    pub(super) may_end_in_mid_write: bool,
     /// The authors of the edits. If one of them loses a lock, the batch is discarded.
     authors: Vec<Author>,
     /// Bytes that were written, also those that were overwritten since: they may be part of the same allocation.
@@ -103,6 +107,7 @@ impl Batch {
             attributes: Update::default(),
             is_acknowledged: false,
             is_awaited: false,
+            may_end_in_mid_write: false,
             authors: Vec::new(),
             bytes: 0,
             began: Instant::now(),
@@ -164,7 +169,8 @@ impl Batch {
 
     /// Whether it has waited long enough for more edits.
     pub(super) fn is_due(&self) -> bool {
-        self.began.elapsed() >= if self.is_append() { APPEND_DELAY } else { WRITE_DELAY }
+        let has_whole_appends = self.is_append() && !self.may_end_in_mid_write;
+        self.began.elapsed() >= if has_whole_appends { APPEND_DELAY } else { WRITE_DELAY }
     }
 
     /// Makes the changes to `ino` in the handle that `file` returns, but not before `turn` has succeeded. Ranges travel to the

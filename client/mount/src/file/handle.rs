@@ -19,6 +19,8 @@ use tokio::sync::{OwnedSemaphorePermit, RwLock};
 use super::batch::{Edit, EditOptions};
 use super::open::OpenFile;
 use super::read_turns::ReaderId;
+use super::write_flags::WriteFlags;
+use crate::callers::SystemCall;
 use crate::errors::{Errno, Result, by_inode};
 use crate::journal::format::{ALL_STORED, ParkedHandle, REPORTED_LOSS, Record, SavedHandle};
 use crate::locks::Author;
@@ -32,7 +34,8 @@ pub(crate) struct Handle {
     pub(crate) file: Arc<OpenFile>,
     /// The user who opened it. Its writes count as that user's, because those from a memory map name nobody.
     pub(crate) user: u32,
-    pub(crate) id: ReaderId,
+    /// Its number among the handles of the file.
+    id: u64,
     may_read: bool,
     pub(crate) may_write: bool,
     /// Whether it passes the kernel's pages by. Appends must: the kernel does not know where they will land, and would
@@ -44,6 +47,7 @@ pub(crate) struct Handle {
     state: Mutex<State>,
     /// Shared while an edit is on its way to the file.
     editing: RwLock<()>,
+    write_flags: Mutex<WriteFlags>,
     read_ahead: ReadAhead,
     /// The room under the file's quotas. Each handle has its own, so that a program sees all that was stored before its `open`.
     pub(crate) quota: Room,
@@ -92,7 +96,7 @@ impl Handle {
         }
         let (losses, is_direct) = (file.losses(), may_write && flags.contains(OFlag::O_APPEND));
         Self {
-            id: file.turns.new_reader(),
+            id: file.turns.new_handle(),
             file,
             user,
             may_read,
@@ -112,6 +116,7 @@ impl Handle {
                 is_all_stored: false,
             }),
             editing: RwLock::default(),
+            write_flags: Mutex::default(),
             read_ahead: ReadAhead::default(),
             quota: Room::default(),
         }
@@ -128,22 +133,31 @@ impl Handle {
         }
     }
 
-    /// Returns the bytes of `range`, or fewer at the end of the file.
-    pub(crate) async fn read(&self, range: Range<u64>) -> Result<Bytes> {
-        if !self.is_direct {
-            self.file.begin_read(self.id);
+    /// Identifies `thread` as a reader of this handle.
+    pub(crate) fn reader(&self, thread: Option<u32>) -> ReaderId {
+        ReaderId {
+            handle: self.id,
+            thread,
         }
-        let bytes = self.read_once(&range).await?;
+    }
+
+    /// Returns the bytes of `range` for `thread`, or fewer at the end of the file.
+    pub(crate) async fn read(&self, range: Range<u64>, thread: Option<u32>) -> Result<Bytes> {
+        let reader = self.reader(thread);
+        if !self.is_direct {
+            self.file.begin_read(reader);
+        }
+        let bytes = self.read_once(&range, reader).await?;
         // The kernel fills a short read with zeros, and may have learnt meanwhile that the file is longer.
         let is_outdated = range.start + (bytes.len() as u64) < range.end.min(self.file.length());
         if is_outdated {
-            self.read_once(&range).await
+            self.read_once(&range, reader).await
         } else {
             Ok(bytes)
         }
     }
 
-    async fn read_once(&self, range: &Range<u64>) -> Result<Bytes> {
+    async fn read_once(&self, range: &Range<u64>, reader: ReaderId) -> Result<Bytes> {
         let overlay = self.file.overlay(range).await?;
         if self.may_write {
             // The program must not take the old bytes for those that it wrote.
@@ -154,8 +168,13 @@ impl Handle {
             bytes = overlay.over(bytes);
         }
         let end = range.start + bytes.len() as u64;
-        if !self.is_direct && end < range.end {
-            self.file.check_end(self.id, range, end)?;
+        if !self.is_direct
+            && end < range.end
+            && let Err(errno) = self.file.check_end(reader, range, end)
+        {
+            // Attributes that another thread hands to the kernel during the second request would disturb that one too.
+            Box::pin(self.file.turns.await_threads()).await;
+            return Err(errno);
         }
         Ok(bytes)
     }
@@ -181,9 +200,15 @@ impl Handle {
         Err(Errno::EIO)
     }
 
-    /// Records that the program makes another call, so its last `read` has returned.
-    pub(crate) fn end_turn(&self) {
-        self.file.turns.end(self.id);
+    /// Returns whether a write of `range` by `thread` belongs at the end of the file. `is_default` says whether the descriptor appends.
+    pub(crate) async fn is_append(&self, range: Range<u64>, is_default: bool, thread: Option<u32>) -> bool {
+        let continues_batch = self.file.has_batch();
+        let may_have_flag = self.write_flags.lock().note(range, is_default, continues_batch);
+        if !may_have_flag {
+            return is_default;
+        }
+        let call = Box::pin(SystemCall::of(thread)).await;
+        self.write_flags.lock().is_append(call.as_ref(), is_default)
     }
 
     /// Returns the next offset of data, or else of a hole, among the bytes that are stored.
@@ -205,7 +230,6 @@ impl Handle {
         options: EditOptions,
     ) -> Result<()> {
         let is_append = matches!(edit, Edit::Append(_));
-        self.end_turn();
         let _editing = self.editing.read().await;
         {
             let mut state = self.state.lock();
@@ -223,7 +247,7 @@ impl Handle {
             self.refuse_write(errno);
             return Err(errno);
         }
-        if is_append && self.is_direct && self.file.handles.get().readers > 0 {
+        if is_append && self.is_direct && self.file.handles.has_readers() {
             self.file.drop_stale_pages().await;
         }
         Ok(())
@@ -414,7 +438,7 @@ impl Handle {
 
 impl Drop for Handle {
     fn drop(&mut self) {
-        self.end_turn();
+        self.file.turns.end_handle(self.id);
         self.file.handles.change(|counts| {
             counts.readers -= usize::from(self.may_read);
             counts.writers -= usize::from(self.may_write);

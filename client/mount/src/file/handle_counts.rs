@@ -33,6 +33,10 @@ impl HandleCounts {
         self.0.send_modify(change);
     }
 
+    pub(crate) fn has_readers(&self) -> bool {
+        self.get().readers > 0
+    }
+
     /// Returns whether a program may have a memory map through which it can change the file.
     pub(crate) fn may_be_mapped(&self) -> bool {
         self.get().mappable > 0

@@ -8,6 +8,7 @@
 //! | [`open`] | what all handles of a file share: its view, and its queue of batches |
 //! | [`reader`] | the stored content, and its holes |
 //! | [`read_turns`] | reading a file that another client has just truncated |
+//! | [`write_flags`] | pure: the writes that append, or do not, because of a flag of `pwritev2` |
 //! | [`handle`] | one `open` of a program |
 //! | [`handle_counts`] | how many handles of each kind a file has |
 
@@ -20,6 +21,7 @@ mod open;
 mod read_turns;
 mod reader;
 mod view;
+mod write_flags;
 
 pub(crate) use batch::{Edit, EditOptions};
 pub(crate) use changes::Changes;

@@ -4,23 +4,34 @@
 //! attributes during the read. It also shows the zeros if the length grows before the reader has woken up. So a `read` call takes a
 //! *turn*, and news for the kernel waits for the turn to end.
 //!
-//! FUSE does not report the end of a call. A turn therefore ends with the handle's next call, or after a time limit.
+//! FUSE does not report the end of a call. A turn therefore ends with the thread's next call on the file, or when the handle is released.
+//! Otherwise it ends after a time limit, provided that the thread is not still waiting for a processor.
 
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
+use crate::callers::until_scheduled;
+
 /// How long a reader may delay others after its last request.
 const TURN_MAX: Duration = Duration::from_millis(250);
+/// How long a turn is remembered if nothing waits for it. A handle can outlive any number of threads.
+const TURN_LIFETIME: Duration = Duration::from_secs(600);
 
-/// Identifies a handle among those of its file.
+/// A thread that reads through a handle. Several threads can share one handle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) struct ReaderId(u64);
+pub(crate) struct ReaderId {
+    /// The number of the handle among those of its file.
+    pub(super) handle: u64,
+    /// The calls of unknown threads cannot be told apart, so none of them ends a turn.
+    pub(super) thread: Option<u32>,
+}
 
 #[derive(Debug)]
 struct Turn {
@@ -39,15 +50,19 @@ pub(super) struct ReadTurns {
 }
 
 impl ReadTurns {
-    pub(super) fn new_reader(&self) -> ReaderId {
-        ReaderId(self.next_id.fetch_add(1, Ordering::Relaxed))
+    pub(super) fn new_handle(&self) -> u64 {
+        self.next_id.fetch_add(1, Ordering::Relaxed)
     }
 
     /// Begins a turn of `reader`, and returns whether it had an undisturbed one until now.
     pub(super) fn begin(&self, reader: ReaderId, is_undisturbed: bool) -> bool {
         let (limit, mut previous) = (Instant::now() + TURN_MAX, None);
-        self.turns
-            .send_modify(|turns| previous = turns.insert(reader, Turn { limit, is_undisturbed }));
+        self.turns.send_modify(|turns| {
+            if turns.len() == turns.capacity() {
+                turns.retain(|_, turn| turn.limit.elapsed() < TURN_LIFETIME);
+            }
+            previous = turns.insert(reader, Turn { limit, is_undisturbed });
+        });
         previous.is_some_and(|turn| turn.is_undisturbed)
     }
 
@@ -62,25 +77,49 @@ impl ReadTurns {
         is_admitted
     }
 
-    pub(super) fn end(&self, reader: ReaderId) {
-        self.turns.send_if_modified(|turns| turns.remove(&reader).is_some());
+    /// Records that `thread` makes another call, so its last `read` has returned.
+    pub(super) fn end_thread(&self, thread: Option<u32>) {
+        self.end(|reader| thread.is_some() && reader.thread == thread);
     }
 
-    /// Waits until no reader has a turn, or for the length of one turn.
+    pub(super) fn end_handle(&self, handle: u64) {
+        self.end(|reader| reader.handle == handle);
+    }
+
+    fn end(&self, has_ended: impl Fn(&ReaderId) -> bool) {
+        self.turns
+            .send_if_modified(|turns| turns.extract_if(|reader, _| has_ended(reader)).count() > 0);
+    }
+
+    /// Waits until the threads that have a turn have acted on the answers that they were sent.
+    pub(super) async fn await_threads(&self) {
+        let threads = Vec::from_iter(self.turns.borrow().keys().filter_map(|reader| reader.thread));
+        join_all(threads.into_iter().map(until_scheduled)).await;
+    }
+
+    /// Waits until no reader has a turn, or for the length of one turn and for the threads that were stalled during it.
     pub(super) async fn wait(&self) {
-        let (mut changes, deadline) = (self.turns.subscribe(), Instant::now() + TURN_MAX);
+        let (mut changes, mut deadline) = (self.turns.subscribe(), Instant::now() + TURN_MAX);
+        let mut has_awaited_threads = false;
         loop {
             let end = {
                 // No read may be refused between this check and the end of the turns, or its second request would be refused too.
                 let mut refused = self.refused.lock();
                 let last = changes.borrow_and_update().values().map(|turn| turn.limit).max();
-                let Some(end) = last.map(|last| last.min(deadline)).filter(|end| *end > Instant::now()) else {
+                let end = last.map(|last| last.min(deadline)).filter(|end| *end > Instant::now());
+                if end.is_none() && (last.is_none() || has_awaited_threads) {
                     self.turns.send_modify(HashMap::clear);
                     return refused.clear();
-                };
+                }
                 end
             };
-            drop(timeout_at(end, changes.changed()).await);
+            match end {
+                Some(end) => drop(timeout_at(end, changes.changed()).await),
+                None => {
+                    self.await_threads().await;
+                    (has_awaited_threads, deadline) = (true, Instant::now() + TURN_MAX);
+                }
+            }
         }
     }
 }
@@ -89,16 +128,34 @@ impl ReadTurns {
 mod tests {
     use super::*;
 
+    fn reader(thread: Option<u32>) -> ReaderId {
+        ReaderId { handle: 0, thread }
+    }
+
     #[test]
     fn a_disturbed_read_is_refused_once_for_all_readers() {
         let turns = ReadTurns::default();
-        let [early, waiting, late] = [(); 3].map(|()| turns.new_reader());
+        let [early, waiting, late] = [1, 2, 3].map(Some).map(reader);
         turns.begin(early, false);
         turns.begin(late, true);
         assert!(turns.admits_short_read(late, &(0..8192)));
         assert!(!turns.admits_short_read(early, &(0..8192)));
         assert!(turns.admits_short_read(waiting, &(4096..8192)));
-        turns.end(late);
+        turns.end_thread(late.thread);
         assert!(!turns.admits_short_read(late, &(8192..12288)));
+    }
+
+    #[test]
+    fn a_thread_ends_only_its_own_turn_on_a_shared_handle() {
+        let (turns, threads) = (ReadTurns::default(), [Some(1), Some(2), None]);
+        let have_turns = || threads.map(|thread| turns.turns.borrow().contains_key(&reader(thread)));
+        for thread in threads {
+            turns.begin(reader(thread), true);
+        }
+        turns.end_thread(Some(2));
+        turns.end_thread(None);
+        assert_eq!(have_turns(), [true, false, true]);
+        turns.end_handle(0);
+        assert_eq!(have_turns(), [false; 3]);
     }
 }

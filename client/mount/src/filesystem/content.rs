@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use gabion_protocol::messages::master::Allocation;
@@ -11,6 +11,7 @@ use gabion_protocol::messages::master::Allocation;
 use super::removal::ATTEMPTS;
 use super::tables::Filesystem;
 use crate::attributes::{Stat, Update};
+use crate::callers::Caller;
 use crate::errors::{Errno, Result};
 use crate::file::{Edit, EditOptions, Handle, OpenFile};
 use crate::locks::Author;
@@ -24,7 +25,7 @@ const REFRESH_PAUSE: Duration = Duration::from_millis(250);
 
 impl Filesystem {
     /// Returns the bytes of `range`, or fewer at the end of the file.
-    pub(crate) async fn read(&self, handle: &Handle, range: Range<u64>) -> Result<Bytes> {
+    pub(crate) async fn read(&self, handle: &Handle, range: Range<u64>, caller: Caller) -> Result<Bytes> {
         if handle.is_direct {
             // Before other reads, the kernel checks for changes itself.
             self.stat(handle.file.node).await?;
@@ -32,7 +33,28 @@ impl Filesystem {
         if range.start == 0 && !handle.may_write {
             self.fetch_following(&handle.file).await;
         }
-        handle.read(range).await
+        handle.read(range, caller.thread).await
+    }
+
+    /// Makes the writes to a file durable, as `fsync` does. Later reads also see what other machines have stored before this call,
+    /// which is how MPI-IO orders its writers and readers.
+    pub(crate) async fn sync(&self, handle: &Handle) -> Result<()> {
+        let (file, began) = (&handle.file, Instant::now());
+        handle.sync().await?;
+        self.store_queue().await?;
+        // The answer to a flush usually saves the query.
+        if file.is_in_snapshot() || file.is_known_since(began) {
+            if file.handles.has_readers() {
+                file.drop_stale_pages().await;
+            }
+        } else if file.handles.has_readers() && self.stat_afresh(file).await.is_ok() {
+            file.drop_doubtful_pages().await;
+        } else {
+            // The next call asks the masters, and reports an error if that persists.
+            self.context.cache.outdate(file.node);
+            self.context.kernel.drop_attributes(file.node);
+        }
+        Ok(())
     }
 
     /// Returns attributes that include everything that other machines have stored up to now.
@@ -143,7 +165,7 @@ impl Filesystem {
         let options = EditOptions {
             drops_privileges,
             is_durable: true,
-            writer: None,
+            ..EditOptions::default()
         };
         self.edit(handle, edit, options).await
     }

@@ -2,30 +2,27 @@
 //! refreshed when a lock comes from another machine. NFS does the same.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use gabion_protocol::locks::{LockClass, LockRange, LockTarget};
 use nix::libc;
 
 use super::tables::Filesystem;
-use crate::callers::{Caller, read_proc};
+use crate::callers::{Caller, SystemCall};
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::OpenFile;
 use crate::journal::format::Record;
-use crate::locks::{LockCall, wal};
-
-/// Returns whether a `line` of `/proc/THREAD/syscall` shows `fcntl(F_SETLKW)`. It has the call's number, followed by its arguments.
-fn waits_for_process_lock(line: &str) -> bool {
-    let mut words = line.split(' ');
-    words.next() == Some(libc::SYS_fcntl.to_string().as_str())
-        && words.nth(1) == Some(format!("{:#x}", libc::F_SETLKW).as_str())
-}
+use crate::locks::{LockCall, shared_memory};
 
 impl Filesystem {
     /// Locks a range of `file`. If someone else is in the way, it `waits` or fails with `EAGAIN`.
     pub(crate) async fn lock(&self, file: &Arc<OpenFile>, call: &LockCall, waits: bool, caller: Caller) -> Result<()> {
         let locks = &self.context.locks;
         self.make_known(call).await?;
+        // The connection would otherwise wait for as long as the other machine has the database open.
+        if call.is_connection && waits && !call.range.is_exclusive && matches!(locks.test(call).await?, Some((_, None)))
+        {
+            return Err(refuse_connection(file));
+        }
         match (
             locks.strongest(call.target, call.locker.owner, call.range),
             call.range.is_exclusive,
@@ -36,7 +33,7 @@ impl Filesystem {
             _ => {}
         }
         let refresh = || async move {
-            if call.is_wal_connection {
+            if call.is_connection {
                 for other in self.database_files(file) {
                     self.refresh(&other).await?;
                 }
@@ -51,32 +48,28 @@ impl Filesystem {
     /// Ends once the lock for which `caller` waits is known to belong to a process. FUSE does not say that, and a lock of an open file
     /// description must never fail with `EDEADLK`, because another thread may release the lock that is in its way.
     async fn belongs_to_process(&self, call: &LockCall, caller: Caller) {
+        let waits_for_process_lock =
+            |call: SystemCall| call.number == libc::SYS_fcntl && call.arguments[1] == libc::F_SETLKW as u64;
         if call.target.class == LockClass::Fcntl {
-            if self.calls.lock().is_process(caller.thread, call.locker.owner) {
+            let is_known = self.calls.lock().is_process(caller.thread, call.locker.owner);
+            if is_known || SystemCall::of(caller.thread).await.is_some_and(waits_for_process_lock) {
                 return;
-            }
-            // The system call shows only after the thread has gone to sleep.
-            for pause in (0..16).map(|doublings| Duration::from_millis(1 << doublings)) {
-                match read_proc(caller.thread, "syscall").await {
-                    Some(line) if line.starts_with("running") => tokio::time::sleep(pause).await,
-                    Some(line) if waits_for_process_lock(&line) => return,
-                    Some(_) | None => break,
-                }
             }
         }
         std::future::pending().await
     }
 
-    /// Returns the open database and log that belong to `index`, if that is the index of a SQLite database in WAL mode.
+    /// Returns the other open files of a database, if `index` is its shared memory.
     fn database_files(&self, index: &OpenFile) -> Vec<Arc<OpenFile>> {
         let (directory, name) = index.location();
-        let Some(database) = wal::database_of(&name) else {
+        let names = shared_memory::files_of(&name);
+        if names.is_empty() {
             return Vec::new();
-        };
+        }
         let mut files = self.files.all();
         files.retain(|file| {
             let (other_directory, other_name) = file.location();
-            other_directory == directory && wal::belongs_to(database, &other_name)
+            other_directory == directory && names.contains(&other_name)
         });
         files
     }
@@ -85,15 +78,9 @@ impl Filesystem {
     pub(crate) async fn test_lock(&self, file: &OpenFile, call: &LockCall) -> Result<Option<(LockRange, u32)>> {
         self.make_known(call).await?;
         match self.context.locks.test(call).await? {
-            // SQLite makes this test before it takes the lock. After a mere conflict, it would try again for ten seconds.
-            Some((_, None)) if call.is_wal_connection => {
-                tracing::error!(
-                    inode = file.node.0,
-                    name = file.location().1,
-                    "refused to open a SQLite database in WAL mode, because another machine has it open and commits would be \
-                     lost; close it there, or switch it to `PRAGMA journal_mode=DELETE`"
-                );
-                Err(Errno::ENOLCK)
+            // After a mere conflict, SQLite would try again for ten seconds.
+            Some((_, None)) if call.is_connection && shared_memory::is_tested_first(call.range) => {
+                Err(refuse_connection(file))
             }
             conflict => Ok(conflict.map(|(range, pid)| (range, pid.unwrap_or(0)))),
         }
@@ -131,8 +118,11 @@ impl Filesystem {
 
     /// Makes the writes durable that a lock on `range` of `file` guards, with everything that `--write-back` has queued before.
     async fn store(&self, file: &Arc<OpenFile>, range: LockRange) -> Result<()> {
-        // SQLite closes its index before its log, and the next machine rebuilds the index from the log.
-        if range.conflicts_with(&wal::CONNECTION_LOCK) {
+        // A database may close its index before its other files, from which the next machine rebuilds the index.
+        if shared_memory::CONNECTION_LOCKS
+            .iter()
+            .any(|lock| range.conflicts_with(lock))
+        {
             for other in self.database_files(file) {
                 other.flush().await?;
             }
@@ -187,4 +177,15 @@ impl Filesystem {
         }
         locks.release(ino, number);
     }
+}
+
+/// Returns the error for a connection to a database that is open on another machine, and logs the reason.
+fn refuse_connection(index: &OpenFile) -> Errno {
+    tracing::error!(
+        inode = index.node.0,
+        name = index.location().1,
+        "refused to open an LMDB database or a SQLite database in WAL mode, because another machine has it open and commits \
+         would be lost; close it there, or switch SQLite to `PRAGMA journal_mode=DELETE`"
+    );
+    Errno::ENOLCK
 }

@@ -18,11 +18,16 @@ impl Filesystem {
     /// Looks a name up.
     pub(crate) async fn look_up(&self, directory: Node, name: &str, caller: Caller) -> Result<Stat> {
         let (id, place) = (caller.id(directory, name), self.child(directory, name)?);
-        let was_known = self.context.history.name(directory, name).is_some();
+        let (was_known, arrived) = (self.context.history.name(directory, name).is_some(), Instant::now());
         let mut result = self.resolve((directory, name), &place, caller).await;
         if let Some(found) = result.as_ref().ok().filter(|_| !place.is_in_snapshot()) {
             self.context.cache.looked_up(directory, name, found);
-            let file = (found.node, found.links);
+            let other_name = self.calls.lock().other_name(&id, &place, found.node, arrived);
+            let has_moved = match other_name {
+                Some(other_name) => Box::pin(self.has_left(found, &other_name)).await,
+                None => false,
+            };
+            let file = (found.node, has_moved);
             result = self
                 .calls
                 .lock()
@@ -36,6 +41,17 @@ impl Filesystem {
             .lock()
             .looked_up(&id, caller.user, place, result.as_ref().ok());
         result
+    }
+
+    /// Returns whether the file that a lookup has `found` has lost its `other_name`.
+    async fn has_left(&self, found: &Stat, other_name: &Place) -> bool {
+        let entry = &found.metadata.entry;
+        entry.is_directory()
+            || found.links == 1
+            || !self
+                .find(other_name)
+                .await
+                .is_ok_and(|other| other.entry.ino == entry.ino)
     }
 
     async fn resolve(&self, (directory, name): (Node, &str), place: &Place, caller: Caller) -> Result<Stat> {

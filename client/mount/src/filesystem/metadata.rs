@@ -19,7 +19,8 @@ use crate::nodes::{Node, ROOT};
 
 impl Filesystem {
     /// Returns the attributes of `node` for the kernel, which asks for them before a read or on behalf of a program.
-    pub(crate) async fn stat_for_kernel(&self, node: Node, reader: Option<ReaderId>) -> Result<Stat> {
+    pub(crate) async fn stat_for_kernel(&self, node: Node, caller: Caller, reader: Option<ReaderId>) -> Result<Stat> {
+        self.files.get(node).inspect(|file| file.end_turn(caller.thread));
         let stat = self.stat(node).await?;
         match self.files.get(node) {
             Some(file) => Ok(file.stat_for_kernel(reader).await),

@@ -86,7 +86,7 @@ impl Filesystem {
         let options = EditOptions {
             drops_privileges,
             is_durable: !may_be_queued,
-            writer: None,
+            ..EditOptions::default()
         };
         self.edit(handle, Edit::Truncate(0), options).await?;
         handle.sync().await

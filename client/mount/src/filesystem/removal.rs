@@ -3,6 +3,8 @@
 //! After an `rmdir`, the kernel treats the directory that it has looked up as removed. So if that one has been moved away, the mount does
 //! not remove what has the name now, but fails with `ESTALE`. The kernel then repeats the call with a new lookup.
 
+use std::time::Instant;
+
 use gabion_client::{Ino, Precondition};
 use gabion_protocol::messages::master::EditAction;
 
@@ -44,6 +46,11 @@ impl Filesystem {
                 Ok(()) => self.remove_inode(author, (directory, &place), ino, is_directory).await,
                 refused => refused,
             };
+            if removed.is_ok() {
+                self.calls
+                    .lock()
+                    .took_name(self.context.nodes.live(ino), Instant::now());
+            }
             if removed != Err(Errno::ESTALE) {
                 return removed;
             }

@@ -123,6 +123,9 @@ impl Filesystem {
             moved.inspect_err(|error| tracing::warn!(error = ?error.report(), "could not move all of a directory"));
         // After a failure, some files may have moved. The change then stays in doubt, which makes write-back forget what it knows.
         let moved = moved.map_err(by_name)?;
+        self.calls
+            .lock()
+            .took_name(self.context.nodes.live(directory), Instant::now());
         // A directory with very many entries has a new inode now. The kernel finds that when the old one fails with `ESTALE`.
         self.context.history.keep_name(to.0, to.1, &moved.entry);
         if let Some(direct) = direct {
@@ -172,6 +175,7 @@ impl Filesystem {
             }
             // The answer describes only one of the two. If the other is a directory, the kernel has moved its entry too.
             let leaving = self.context.nodes.live(leaving);
+            self.calls.lock().took_name(leaving, Instant::now());
             self.context.cache.outdate(leaving);
             self.context.history.forget_kernel_name(leaving);
             return Ok(());
@@ -203,6 +207,7 @@ impl Filesystem {
     fn arrived(&self, (directory, name): (Node, &str), moved: Metadata, sent: Instant) {
         let (history, node) = (&self.context.history, self.context.nodes.live(moved.entry.ino));
         history.keep_name(directory, name, &moved.entry);
+        self.calls.lock().took_name(node, Instant::now());
         if moved.entry.is_directory() {
             // The kernel moves its own entry.
             history.moved_from(node, directory, name);

@@ -176,7 +176,7 @@ pub(crate) struct ParkedTarget {
     pub(crate) granted: LockRanges,
     pub(crate) is_shared: bool,
     pub(crate) is_local: bool,
-    pub(crate) is_wal_index: bool,
+    pub(crate) is_index: bool,
     pub(crate) held: Vec<ParkedLock>,
 }
 

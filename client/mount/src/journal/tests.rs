@@ -43,7 +43,7 @@ fn sample_records() -> Vec<Record> {
         })].into(),
         locks: ParkedLocks {
             holder: Some((HolderId(1), [2, 3, 4])),
-            targets: vec![ParkedTarget { target, granted: ranges, is_shared: true, is_local: false, is_wal_index: true, held }],
+            targets: vec![ParkedTarget { target, granted: ranges, is_shared: true, is_local: false, is_index: true, held }],
             lost: [(6, [7].into())].into(),
         },
     };

@@ -104,7 +104,7 @@ impl Locks {
         }
         let locks = state.target(target);
         locks.table.lock(locker, range);
-        locks.is_wal_index |= call.is_wal_connection;
+        locks.is_index |= call.is_connection;
         if is_downgrade {
             self.pass_on(target, locks);
         }

@@ -11,7 +11,7 @@
 //! | [`grants`] | registers with the masters, and enlarges and returns grants |
 //! | [`calls`] | what each lock call of a program does |
 //! | [`resuming`] | the locks across a restart of the mount |
-//! | [`wal`] | pure: the lock that keeps a SQLite database in WAL mode on one machine |
+//! | [`shared_memory`] | pure: the locks that keep a database on one machine if its connections share memory |
 //!
 //! Invariants:
 //! * Every lock in a table is covered by the grant on its target, and the masters have recorded at least that grant.
@@ -23,9 +23,9 @@ mod fence;
 mod grants;
 mod losses;
 mod resuming;
+pub(crate) mod shared_memory;
 mod state;
 mod table;
-pub(crate) mod wal;
 
 pub(crate) use losses::Author;
 pub(crate) use state::{Clients, LockCall, Locks, Registration};

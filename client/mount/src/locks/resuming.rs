@@ -38,7 +38,7 @@ impl Locks {
                 granted: in_use.unwrap_or_else(|| locks.granted.clone()),
                 is_shared: locks.is_shared,
                 is_local: locks.is_local,
-                is_wal_index: locks.is_wal_index,
+                is_index: locks.is_index,
                 held: locks.table.park(),
             }
         });
@@ -64,7 +64,7 @@ impl Locks {
                 is_wanted: may_have_grant,
                 is_shared: saved.is_shared,
                 is_local: saved.is_local,
-                is_wal_index: saved.is_wal_index,
+                is_index: saved.is_index,
                 ..TargetLocks::default()
             };
         }

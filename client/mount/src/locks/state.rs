@@ -11,8 +11,8 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use super::losses::{Losses, LostLock};
+use super::shared_memory::CONNECTION_LOCKS;
 use super::table::{Locker, Table};
-use super::wal::CONNECTION_LOCK;
 use crate::journal::Journal;
 
 /// How long a handle is given to be released after one of its descriptors was closed. The kernel sends the release in the
@@ -79,17 +79,16 @@ pub(crate) struct LockCall {
     pub(crate) is_local: bool,
     pub(crate) locker: Locker,
     pub(crate) range: LockRange,
-    /// Whether this is the lock of a connection to a SQLite database in WAL mode.
-    pub(crate) is_wal_connection: bool,
+    /// Whether this is the lock of a connection to a database that needs [shared memory](super::shared_memory).
+    pub(crate) is_connection: bool,
 }
 
 impl LockCall {
     /// Returns what the mount must be granted for this call.
     pub(super) fn needed(&self) -> LockRange {
-        if self.is_wal_connection {
-            CONNECTION_LOCK
-        } else {
-            self.range
+        LockRange {
+            is_exclusive: self.range.is_exclusive || self.is_connection,
+            ..self.range
         }
     }
 }
@@ -121,8 +120,8 @@ pub(super) struct TargetLocks {
     /// Whether such an unlock has happened. Until the grant has shrunk, no process may lock the freed ranges again.
     pub(super) must_shrink: bool,
     pub(super) is_local: bool,
-    /// Whether the file is the index of a SQLite database in WAL mode.
-    pub(super) is_wal_index: bool,
+    /// Whether the file is the shared memory of a database.
+    pub(super) is_index: bool,
     pub(super) last_used: Instant,
     /// A task that holds a reference keeps this entry from being removed.
     pub(super) signals: Arc<Signals>,
@@ -146,7 +145,7 @@ impl Default for TargetLocks {
             is_wanted: false,
             must_shrink: false,
             is_local: false,
-            is_wal_index: false,
+            is_index: false,
             last_used: Instant::now(),
             signals: Arc::default(),
         }
@@ -168,8 +167,10 @@ impl TargetLocks {
     /// Returns what the mount must be granted for the locks that are held.
     pub(super) fn needed(&self) -> LockRanges {
         let mut ranges = self.table.in_use();
-        if self.is_wal_index && ranges.conflict(&CONNECTION_LOCK).is_some() {
-            ranges.add(CONNECTION_LOCK);
+        for lock in CONNECTION_LOCKS {
+            if self.is_index && self.granted.covers(&lock) && ranges.conflict(&lock).is_some() {
+                ranges.add(lock);
+            }
         }
         ranges
     }

@@ -239,6 +239,7 @@ impl Filesystem for Dispatcher {
     }
 
     forward! { calls, as_task, REPEATABLE;
+        fsync(node: INodeNo, handle: FileHandle, only_data: bool) -> ReplyEmpty;
         fsyncdir(node: INodeNo, handle: FileHandle, only_data: bool) -> ReplyEmpty;
         syncfs(node: INodeNo) -> ReplyEmpty;
     }
@@ -266,10 +267,6 @@ impl Filesystem for Dispatcher {
             crtime: Option<SystemTime>, chgtime: Option<SystemTime>, bkuptime: Option<SystemTime>,
             flags: Option<BsdFileFlags>, drops_privileges: bool
         ) -> ReplyAttr;
-    }
-
-    forward! { pages, as_task, REPEATABLE;
-        fsync(node: INodeNo, handle: FileHandle, only_data: bool) -> ReplyEmpty;
     }
 
     // A wait for a lock may last for ever, and only a task is interrupted when the mount ends.

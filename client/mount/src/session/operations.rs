@@ -49,9 +49,10 @@ impl AsyncFilesystem for Requests {
     }
 
     async fn getattr(&self, request: &Request, node: INodeNo, handle: Option<FileHandle>) -> Result<AttrResponse> {
-        let reader = handle.and_then(|number| Some(self.handle(number).ok()?.id));
+        let caller = caller(request);
+        let reader = handle.and_then(|number| Some(self.handle(number).ok()?.reader(caller.thread)));
         let stat = self
-            .serve(request, self.fs.stat_for_kernel(Node(node.0), reader))
+            .serve(request, self.fs.stat_for_kernel(Node(node.0), caller, reader))
             .await?;
         Ok(self.attribute_response(&stat).await)
     }
@@ -281,7 +282,8 @@ impl AsyncFilesystem for Requests {
     ) -> Result<ReadResponse> {
         let (number, handle) = (handle.0, self.handle(handle)?);
         let reading = async {
-            let bytes = self.fs.read(&handle, offset..offset + u64::from(size)).await?;
+            let range = offset..offset + u64::from(size);
+            let bytes = self.fs.read(&handle, range, caller(request)).await?;
             let checked = self.fs.context.locks.check_read(handle.file.node.ino(), number).await;
             checked.map(|()| bytes)
         };
@@ -301,21 +303,26 @@ impl AsyncFilesystem for Requests {
     ) -> Result<u32> {
         let _waiting = self.timing.begin();
         let (handle, flags) = (self.handle(handle)?, open_flags(flags));
-        let is_append = flags.contains(OFlag::O_APPEND) && !how.contains(WriteFlags::FUSE_WRITE_CACHE);
-        let options = EditOptions {
+        let (mut rest, mut is_append) = (Bytes::from_owner(data), false);
+        if !how.contains(WriteFlags::FUSE_WRITE_CACHE) {
+            let (range, thread) = (offset..offset + rest.len() as u64, caller(request).thread);
+            handle.mark_in_use();
+            handle.file.end_turn(thread);
+            is_append = handle.is_append(range, flags.contains(OFlag::O_APPEND), thread).await;
+        }
+        let mut options = EditOptions {
             drops_privileges: how.contains(WriteFlags::FUSE_WRITE_KILL_SUIDGID),
             // After other writes the kernel sends `fsync` itself.
             is_durable: handle.is_direct && (self.is_sync || flags.contains(OFlag::O_DSYNC)),
             writer: request.uid().filter(|_| !how.contains(WriteFlags::FUSE_WRITE_CACHE)),
+            cached_at: None,
         };
-        if !how.contains(WriteFlags::FUSE_WRITE_CACHE) {
-            handle.mark_in_use();
-        }
         // With large pages, a request can have more bytes than a small mount has memory for.
-        let (mut rest, mut written) = (Bytes::from_owner(data), 0);
+        let mut written = 0;
         while !rest.is_empty() {
             let bytes = rest.split_to(rest.len().min(PACKET_BYTES));
             let (offset, length) = (offset + u64::from(written), bytes.len() as u32);
+            options.cached_at = (is_append && !handle.is_direct).then_some(offset);
             let edit = if is_append {
                 Edit::Append(bytes)
             } else {
@@ -397,9 +404,10 @@ impl AsyncFilesystem for Requests {
 
     async fn fsync(&self, request: &Request, _: INodeNo, handle: FileHandle, _: bool) -> Result<()> {
         let _waiting = self.timing.begin();
-        killable(request, self.handle(handle)?.sync().boxed()).await?;
-        killable(request, self.fs.store_queue().boxed()).await?;
-        self.fs.context.locks.check_handle(handle.0).map_err(errno)
+        let (number, handle) = (handle.0, self.handle(handle)?);
+        handle.file.end_turn(caller(request).thread);
+        killable(request, self.fs.sync(&handle).boxed()).await?;
+        self.fs.context.locks.check_handle(number).map_err(errno)
     }
 
     async fn fallocate(

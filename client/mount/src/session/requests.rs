@@ -24,7 +24,7 @@ use crate::attributes::{Stat, UNKNOWN_USER};
 use crate::callers::Caller;
 use crate::file::Handle;
 use crate::filesystem::Filesystem;
-use crate::locks::{LockCall, Locker, wal};
+use crate::locks::{LockCall, Locker, shared_memory};
 use crate::nodes::Node;
 use crate::times::to_system_time;
 use crate::{errors, waiting};
@@ -184,13 +184,13 @@ impl Requests {
                 users: [user(request), handle.user],
             },
             range,
-            is_wal_connection: !is_local && wal::is_connection_lock(range, || file.location().1),
+            is_connection: !is_local && shared_memory::is_connection_lock(range, || file.location().1),
         })
     }
 
     pub(super) async fn set_lock(&self, request: &Request, call: LockCall, kind: LockType, waits: bool) -> Result<()> {
         let handle = self.handle(FileHandle(call.locker.handle))?;
-        handle.end_turn();
+        handle.file.end_turn(caller(request).thread);
         if kind == LockType::Unlock {
             return killable(request, self.fs.unlock(&handle.file, &call).boxed()).await;
         }

@@ -5,7 +5,7 @@ mod calls;
 mod contention;
 mod eviction;
 mod scope;
-mod wal;
+mod shared_memory;
 
 use gabion_tests::Cluster;
 use gabion_tests::command::Outcome;

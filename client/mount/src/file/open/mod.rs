@@ -239,7 +239,6 @@ impl OpenFile {
     /// Returns the same as an answer to the kernel, and sees to it that its pages agree. It waits as
     /// [`Self::drop_stale_pages`] does. The kernel names a `reader` if it asks at the start of a `read` call.
     pub(crate) async fn stat_for_kernel(self: &Arc<Self>, reader: Option<ReaderId>) -> Stat {
-        reader.inspect(|reader| self.turns.end(*reader));
         self.locate_changes().await;
         let guard = self.lock_pages().await;
         let mut stat = self.stat();
@@ -259,6 +258,11 @@ impl OpenFile {
             self.turns.begin(reader, view.is_shrinking());
         }
         stat
+    }
+
+    /// Records that `thread` makes another call, so its last `read` has returned.
+    pub(crate) fn end_turn(&self, thread: Option<u32>) {
+        self.turns.end_thread(thread);
     }
 
     /// Prepares the kernel's pages for the answer to a lookup, and decides whether the kernel may keep `stat`. It waits as
@@ -305,6 +309,12 @@ impl OpenFile {
         !self.context.cache.is_valid(self.answer().last_contact())
     }
 
+    /// Returns whether the view includes everything that other clients have stored before `moment`.
+    pub(crate) fn is_known_since(&self, moment: Instant) -> bool {
+        let state = self.state();
+        state.flights.is_empty() && state.view.answer().asked() > Some(moment)
+    }
+
     /// Returns whether the masters have reported newer content than [`Self::stat`] shows.
     pub(crate) fn is_behind(&self) -> bool {
         self.answer().is_behind()
@@ -318,7 +328,7 @@ impl OpenFile {
     /// Makes the kernel drop the pages that are stale.
     ///
     /// Requests during which the kernel has locked pages, or holds back their writing, must not wait for this: reads,
-    /// cached writes, `setattr`, `fsync` and `flush`.
+    /// cached writes, `setattr` and `flush`.
     pub(crate) async fn drop_stale_pages(self: &Arc<Self>) {
         self.drop_locked_pages(&self.lock_pages().await).await;
     }

@@ -21,6 +21,8 @@ use crate::write_back::WriteBack;
 
 /// Full batches of one file on their way: one is pushed while the other is synced.
 const FLIGHTS_MAX: usize = 2;
+/// The size of the kernel's pages is a multiple of this.
+const PAGE_BYTES_MIN: u64 = 4096;
 
 impl OpenFile {
     /// Returns how often edits were given up.
@@ -31,6 +33,11 @@ impl OpenFile {
     /// Returns whether there has been any edit other than a truncation.
     pub(in crate::file) fn is_written(&self) -> bool {
         self.state().is_written
+    }
+
+    /// Returns whether there are edits that have not been sent yet.
+    pub(in crate::file) fn has_batch(&self) -> bool {
+        self.state.lock().batch.is_some()
     }
 
     /// Returns whether all edits are stored, except for those of the first `losses` losses.
@@ -124,7 +131,10 @@ impl OpenFile {
                     state.view.edit(&edit, now);
                     state.is_written |= !matches!(edit, Edit::Truncate(_));
                     self.context.history.set_seen_times(self.node, None);
+                    options.cached_at.inspect(|offset| state.view.mark_stale(*offset));
                     let batch = state.batch.get_or_insert_with(Batch::new);
+                    let ends_page = |offset| u64::is_multiple_of(offset + edit.data_bytes() as u64, PAGE_BYTES_MIN);
+                    batch.may_end_in_mid_write = options.cached_at.is_some_and(ends_page);
                     batch.add(edit, author, now, memory);
                     // Another client may have set the bits since this mount last saw the mode.
                     if options.drops_privileges && self.context.has_atomic_calls() {

@@ -1,8 +1,10 @@
-//! A SQLite database in WAL mode is open on one machine at a time, and no commit is lost when it changes hands.
+//! A database whose connections share memory is open on one machine at a time, and no commit is lost when it changes hands.
 
 use gabion_tests::Cluster;
 use gabion_tests::mount::{Mount, Program};
 use rustix::process::Signal;
+
+use super::program_with;
 
 /// Returns a program with the connection `db`, whose commits are not synced.
 fn connect(mount: &Mount) -> Program {
@@ -51,4 +53,27 @@ fn the_second_machine_is_refused_until_the_first_has_left() {
         owner.run("db.execute('pragma integrity_check').fetchall()"),
         "[('ok',)]"
     );
+}
+
+/// These are the calls by which LMDB opens a database: its first connection sets up the shared memory, and later ones wait for that.
+#[test]
+fn an_lmdb_database_is_open_on_one_machine_at_a_time() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mounts = [(); 2].map(|()| Mount::start(&cluster, &["--cache", "1h"]));
+    let (create, join) = ("lockf(f, LOCK_EX | LOCK_NB, 1)", "lockf(f, LOCK_SH, 1)");
+    for (index, data) in [("lock.mdb", "data.mdb"), ("db-lock", "db")] {
+        let [mut owner, mut neighbour, mut stranger] = [0, 0, 1].map(|mount| program_with(&mounts[mount], index));
+        let open_data = format!("data = open('{data}', O_CREAT | O_RDWR)");
+        owner.run(&format!("{create}; {join}; {open_data}"));
+        stranger.run(&open_data);
+        stranger.fails(create, "EAGAIN");
+        stranger.fails(join, "ENOLCK");
+        neighbour.fails(create, "EAGAIN");
+        neighbour.run(&format!("{join}; close(f)"));
+        stranger.fails(join, "ENOLCK");
+        owner.run("write(data, b'committed'); close(f)");
+        stranger.run(&format!("{create}; {join}; assert read(data, 99) == b'committed'"));
+    }
+    assert!(mounts[1].log().contains("LMDB"));
 }

@@ -1,0 +1,101 @@
+//! What `/proc` says about a thread that has sent a request. FUSE passes on only a part of each system call.
+
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use nix::libc::c_long;
+
+/// The pause between two looks at a thread that waits for a processor.
+const SCHEDULING_PAUSE: Duration = Duration::from_millis(2);
+
+/// A system call in which a thread is blocked.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct SystemCall {
+    pub(crate) number: c_long,
+    pub(crate) arguments: [u64; 6],
+}
+
+impl SystemCall {
+    /// Returns the call of `thread`, which must be waiting for the mount. Returns `None` if the mount may not inspect that thread.
+    pub(crate) async fn of(thread: Option<u32>) -> Option<Self> {
+        // Yama would write each refusal into the kernel's log.
+        static MAY_INSPECT: LazyLock<bool> = LazyLock::new(|| {
+            let scope = std::fs::read_to_string("/proc/sys/kernel/yama/ptrace_scope").unwrap_or_default();
+            match scope.trim() {
+                "" | "0" => true,
+                "1" | "2" => rustix::process::geteuid().is_root(),
+                _ => false,
+            }
+        });
+        // The system call shows only after the thread has gone to sleep.
+        for pause in (0..16).map(|doublings| Duration::from_millis(1 << doublings)) {
+            match read_proc(thread.filter(|_| *MAY_INSPECT), "syscall").await? {
+                line if line.starts_with("running") => tokio::time::sleep(pause).await,
+                line => return Self::parse(&line),
+            }
+        }
+        None
+    }
+
+    /// Parses `/proc/THREAD/syscall`, which has the call's number, followed by its arguments.
+    fn parse(line: &str) -> Option<Self> {
+        let mut words = line.split_whitespace();
+        let (number, mut arguments) = (words.next()?.parse().ok()?, [0; 6]);
+        for argument in &mut arguments {
+            *argument = u64::from_str_radix(words.next()?.strip_prefix("0x")?, 16).ok()?;
+        }
+        Some(Self { number, arguments })
+    }
+}
+
+/// Waits while `thread` is runnable and gets no processor. Afterwards it has acted on the answers that it has received.
+pub(crate) async fn until_scheduled(thread: u32) {
+    let file = format!("task/{thread}/stat");
+    let mut first = None;
+    while let Some(ticks) = read_proc(Some(thread), &file)
+        .await
+        .as_deref()
+        .and_then(ticks_if_runnable)
+        && *first.get_or_insert(ticks) == ticks
+    {
+        tokio::time::sleep(SCHEDULING_PAUSE).await;
+    }
+}
+
+/// Returns the processor time in a thread's `stat` file, unless the thread is asleep.
+fn ticks_if_runnable(stat: &str) -> Option<u64> {
+    // The program's name comes first, and can contain any character.
+    let fields: Vec<_> = stat.rsplit_once(')')?.1.split_whitespace().collect();
+    let times = fields.get(11..13).filter(|_| fields[0] == "R")?;
+    times.iter().map(|ticks| ticks.parse::<u64>().ok()).sum()
+}
+
+/// Returns a `file` about `thread` from `/proc`, unless the mount cannot see that thread.
+pub(crate) async fn read_proc(thread: Option<u32>, file: &str) -> Option<String> {
+    // Requests number threads as our own PID namespace does. The `/proc` of an outer namespace lists several ids.
+    static IS_OWN_PROC: LazyLock<bool> = LazyLock::new(|| {
+        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+        let ids = status.lines().find_map(|line| line.strip_prefix("NSpid:"));
+        ids.is_some_and(|ids| ids.split_whitespace().count() == 1)
+    });
+    let path = format!("/proc/{}/{file}", thread.filter(|_| *IS_OWN_PROC)?);
+    Some(String::from_utf8_lossy(&tokio::fs::read(path).await.ok()?).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_thread_in_a_system_call_has_arguments() {
+        let call = SystemCall::parse("328 0x3 0x7f00 0x1 0x0 0x0 0x10 0x7ffc 0x7f12\n").unwrap();
+        assert_eq!((call.number, call.arguments), (328, [3, 0x7f00, 1, 0, 0, 0x10]));
+        assert_eq!(SystemCall::parse("-1 0x7ffc 0x7f12\n"), None);
+    }
+
+    #[test]
+    fn only_a_runnable_thread_can_be_waiting_for_a_processor() {
+        let ticks = |state| ticks_if_runnable(&format!("7 (a) R (b) {state} 1 7 7 0 -1 4194304 90 0 0 0 30 12 0 0 20"));
+        assert_eq!(["R", "S", "D"].map(ticks), [Some(42), None, None]);
+    }
+}
