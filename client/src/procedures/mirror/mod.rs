@@ -9,6 +9,7 @@ mod comparison;
 mod end;
 mod existing;
 mod pages;
+mod paths;
 mod pieces;
 mod pipeline;
 mod readiness;

@@ -4,7 +4,7 @@ use gabion_protocol::messages::master::mirrors::{Cursor, MirrorAnswer, MirrorQue
 use gabion_protocol::messages::master::{FileHandle, Located};
 
 use super::end::{End, unexpected};
-use super::pipeline::{below, in_snapshot};
+use super::paths::{below, in_snapshot};
 use crate::{Error, FileReader, FsPath};
 
 /// Two snapshots of one end.

@@ -14,10 +14,10 @@ use futures_util::{FutureExt as _, StreamExt as _, stream};
 use gabion_protocol::Ino;
 use gabion_protocol::checksum::{RunningCrc, crc};
 use gabion_protocol::hint::{FileName, Origin, Position, WrittenRange};
-use gabion_protocol::limits::{MESSAGE_BYTES_MAX, SMALL_CHUNK_BYTES, SNAPSHOT_DIRECTORY};
+use gabion_protocol::limits::{MESSAGE_BYTES_MAX, SMALL_CHUNK_BYTES};
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::mirrors::{
-    ContentEnd, Cursor, MirrorAnswer, MirrorSnapshot, NewFile, Placement, RoundAction, Span, Step, TreeChange,
+    ContentEnd, Cursor, MirrorAnswer, NewFile, Placement, RoundAction, Span, Step, TreeChange,
 };
 use gabion_protocol::messages::master::{ChangedRange, Query, RangeChanges, Response};
 use gabion_protocol::process::write_time_us;
@@ -27,13 +27,14 @@ use tokio_util::task::AbortOnDropHandle;
 use super::end::{End, unexpected};
 use super::existing::{self, Needed};
 use super::pages::{Changes, Pages};
+use super::paths::{below, in_snapshot, scratch};
 use super::pieces::{self, Piece};
 use super::replicas::Replicas;
 use super::window::{READ_BYTES, Reading, Window};
 use crate::base::error::unpack;
 use crate::data::state::ClientState;
 use crate::data::write::LooseChunk;
-use crate::{Error, ErrorCode, FileReader, FsPath};
+use crate::{Error, FileReader, FsPath};
 
 /// The most bytes of one chunk, which is buffered until it is sealed. New files get this chunk size, or compaction would rewrite them.
 const CHUNK_BYTES_MAX: u64 = 16 << 20;
@@ -90,25 +91,6 @@ pub(super) async fn run(changes: Changes<'_>, target: &End, after: Option<Cursor
         apply(target, pending).boxed(),
     );
     Ok(all.await?.3)
-}
-
-pub(super) fn below(directory: &FsPath, path: &str) -> Result<FsPath, Error> {
-    let whole = format!("{}{path}", directory.as_str().trim_end_matches('/'));
-    FsPath::parse(whole.trim_end_matches('/'))
-        .map_err(|error| Error::new(ErrorCode::InvalidPath, format!("cannot mirror {whole}: {error}")))
-}
-
-/// Returns a free path in the directory of `end`, at which uploads for large chunks are opened.
-pub(super) fn scratch(end: &End) -> Result<FsPath, Error> {
-    below(&end.info.path, &format!("/.mirror-{}", end.info.state.writer))
-}
-
-/// Returns the path from a mirror's directory to `path` in one of its snapshots.
-pub(super) fn in_snapshot(snapshot: &MirrorSnapshot, path: &FsPath) -> Result<FsPath, Error> {
-    below(
-        &FsPath::root(),
-        &format!("/{SNAPSHOT_DIRECTORY}/{}{}", snapshot.name, path.as_str()),
-    )
 }
 
 async fn fetch_pages(mut pages: Pages<'_>, sender: mpsc::Sender<Vec<TreeChange>>) -> Result<(), Error> {

@@ -11,7 +11,7 @@ use gabion_protocol::messages::master::mirrors::{
 use gabion_protocol::text::count;
 
 use super::end::{End, unexpected};
-use super::pipeline::{below, in_snapshot, scratch};
+use super::paths::{below, in_snapshot, scratch};
 use super::switch::{RESYNCHRONISE, has_followed};
 use super::window::READ_BYTES;
 use crate::data::write::LooseChunk;

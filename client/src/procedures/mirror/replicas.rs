@@ -9,7 +9,7 @@ use gabion_protocol::messages::master::{Query, Response};
 
 use super::end::End;
 use super::pages::Changes;
-use super::pipeline::{below, in_snapshot};
+use super::paths::{below, in_snapshot};
 use crate::Error;
 use crate::base::error::unpack;
 

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use gabion_protocol::Feature;
 use gabion_protocol::ids::Ino;
-use gabion_protocol::messages::master::mirrors::MIRRORS_MAX;
+use gabion_protocol::messages::master::mirrors::{MIRRORS_MAX, MirrorRole};
 
 use crate::commands::reply::{MirrorRefusal, Refusal};
 use crate::history::{self, inode_of};
 use crate::key::{
-    self, Attributes, AttributesKey, Body, Inode, InodeKey, Key as _, Kind, Mirror, MirrorKey, ReadOnlyTreesKey,
-    Revision, SnapshotKey, TakeoverKey,
+    self, Attributes, AttributesKey, Body, Inode, InodeKey, Key as _, Kind, Mirror, MirrorKey, ReadOnlyTrees,
+    ReadOnlyTreesKey, Revision, SnapshotKey, TakeoverKey,
 };
 use crate::rows::{Rows, RowsError, changes_of_kind};
 use crate::tx::{ApplyError, Tx};
@@ -24,6 +24,20 @@ impl From<MirrorRefusal> for ApplyError {
 /// Returns the directories that mirrors keep read-only.
 pub(crate) fn read_only_trees(rows: &dyn Rows) -> Result<BTreeSet<Ino>, RowsError> {
     Ok(key::get(rows, &ReadOnlyTreesKey)?.unwrap_or_default().0)
+}
+
+/// Makes all sources read-only after a restore of the masters. Their peers may have been promoted since the rows were written.
+pub(crate) fn demote_all(tx: &mut Tx<'_>) -> Result<(), RowsError> {
+    for (end, mut row) in key::scan_prefix::<MirrorKey>(tx.rows(), MirrorKey::ALL, MIRRORS_MAX)? {
+        if row.state.role == MirrorRole::Source {
+            (row.state.role, row.notes.are_both_writable) = (MirrorRole::Demoted, false);
+            tx.put(&end, &row);
+            let mut trees = read_only_trees(tx.rows())?;
+            trees.insert(end.root);
+            tx.put(&ReadOnlyTreesKey, &ReadOnlyTrees(trees));
+        }
+    }
+    Ok(())
 }
 
 /// Returns whether one of `inodes` is one of the directories `trees`, or has a name below one.

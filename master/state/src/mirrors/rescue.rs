@@ -9,11 +9,10 @@ use gabion_protocol::limits::{DEPTH_MAX, PATH_BYTES_MAX};
 use gabion_protocol::path::FsPath;
 
 use super::bases::Bases;
-use super::ends;
 use super::kept::{self, Kept};
 use super::retained::retained_until;
-use super::rounds::ROWS_MAX;
 use super::sharing::{self, Original};
+use super::{ROWS_MAX, ends};
 use crate::history;
 use crate::history::pins::Origin;
 use crate::key::{

@@ -19,7 +19,7 @@ use crate::commands::refusal::SharedTable;
 use crate::commands::reply::{MirrorRefusal, Outcome, Refusal};
 use crate::key::{Mirror, MirrorNotes, PendingWork, ReadOnlyTrees, ReadOnlyTreesKey};
 use crate::namespace::{displacement, names};
-use crate::rows::{Rows, RowsError};
+use crate::rows::Rows;
 use crate::tx::{ApplyError, Tx, at_most};
 use crate::versions::Slot;
 
@@ -133,22 +133,6 @@ pub(crate) fn run(
         Some(answer) => answer,
         None => MirrorAnswer::End(Box::new(ends::describe(tx.rows(), end, row.state)?)),
     }))
-}
-
-/// Makes all sources read-only after a restore of the masters. Their peers may have been promoted since the rows were written.
-pub(crate) fn demote_all(tx: &mut Tx<'_>) -> Result<(), RowsError> {
-    for (end, state) in ends::all(tx.rows())? {
-        if state.role == MirrorRole::Source {
-            let mut row = tx.require(&ends::row_key(end))?;
-            row.state.role = MirrorRole::Demoted;
-            condition::forget(&mut row.notes);
-            tx.put(&ends::row_key(end), &row);
-            let mut trees = guard::read_only_trees(tx.rows())?;
-            trees.insert(end.root);
-            tx.put(&ReadOnlyTreesKey, &ReadOnlyTrees(trees));
-        }
-    }
-    Ok(())
 }
 
 /// Returns the text of an event if `action` has created or removed the end `old`, or has given it a `new` role.

@@ -15,14 +15,12 @@ use super::pending::{self, Entered};
 use super::retained::{Start, later};
 use super::sharing::{self, Original};
 use super::takeover::buckets;
-use super::{content, has_safe_defaults, rescue};
+use super::{ROWS_MAX, content, has_safe_defaults, rescue};
 use crate::commands::reply::{MirrorRefusal, Refusal};
 use crate::history;
 use crate::key::{InodeKey, Mirror, PendingWork, Revision};
 use crate::tx::{ApplyError, Tx, at_most};
 
-/// A command begins no further step after it has changed this many rows **[format]**, because other commands wait meanwhile.
-pub(super) const ROWS_MAX: usize = 2000;
 /// The most ranges of reserved inode numbers **[format]**.
 const RESERVATIONS_MAX: usize = 16;
 

@@ -154,7 +154,7 @@ fn begin(tx: &mut Tx<'_>, timeline: Timeline, restored_ms: i64, state_of_ms: Opt
     }
     // The restored locks may have changed hands since, and the restore may have undone what was written under them.
     holders::end_all(tx, |_| true)?;
-    super::mirrors::roles::demote_all(tx)?;
+    super::mirrors::guard::demote_all(tx)?;
     super::erasure::forget_encodings(tx)?;
     Ok(forget_replications(tx)?)
 }
