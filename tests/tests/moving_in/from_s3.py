@@ -2,10 +2,12 @@
 
 import collections
 import datetime
+import hashlib
 import http.client
 import http.server
 import json
 import os
+import pathlib
 import random
 import subprocess
 import sys
@@ -43,6 +45,13 @@ def run(bucket, *options, code=0, port=PORT):
     assert process.returncode == code, (options, process.returncode, output, errors)
     *findings, summary = map(json.loads, output.splitlines())
     return summary["totals"], {line["subject"]: f"{line['finding']}: {line['text']}" for line in findings}
+
+
+def key_list(bucket):
+    """Returns the options that name the keys on MinIO's drive. Other stores have no such files."""
+    top = pathlib.Path("data", bucket)
+    pathlib.Path("keys").write_text("".join(f"./{path.relative_to(top)}\n" for path in top.rglob("xl.meta")))
+    return "--keys", "keys"
 
 
 def write_credentials(key):
@@ -129,7 +138,7 @@ def follow(source, bucket, **kind):
         change(source, bucket, 25, **kind)
         planned = run(bucket, "--delete", *options)[0]
         assert run(bucket, "--delete", "--apply", *options)[0] == planned
-        again = run(bucket, "--delete", "--apply", "--verify")[0]
+        again = run(bucket, "--delete", "--apply", "--verify", *key_list(bucket))[0]
         assert [again[field] for field in ("copied", "markers", "bytes", "updated", "deleted")] == [0] * 5, again
         assert_alike(source, bucket)
 
@@ -265,7 +274,7 @@ def findings():
     source.put_object(Bucket="hidden", Key="a/x", Body=b"below")
     run("hidden", "--apply")
     source.put_object(Bucket="hidden", Key="a", Body=b"above")
-    assert "no longer lists" in run("hidden", "--apply", "--delete", code=8)[1]["a/x"]
+    assert "does not list" in run("hidden", "--apply", "--delete", code=8)[1]["a/x"]
     assert gateway.get_object(Bucket="hidden", Key="a/x")["Body"].read() == b"below"
 
     # A setting that was made in Gabion stays, a public bucket needs consent each time, and so does another source.
@@ -276,6 +285,147 @@ def findings():
     for arguments, advice in [(["odd"], "--allow-public"), (["ready", "odd", "--allow-public", "--delete"], "--force")]:
         process = start_import(*arguments, "--apply")
         assert advice in process.communicate()[1] and process.returncode == 2
+
+
+def read(bucket, key, **version):
+    return gateway.get_object(Bucket=bucket, Key=key, **version)["Body"].read()
+
+
+def caution():
+    source = stores.minio()
+
+    # MinIO stops listing the keys below `report`, but has not deleted them.
+    source.create_bucket(Bucket="hidden")
+    set_versioning(source, "hidden", "Enabled")
+    ids = {
+        key: source.put_object(Bucket="hidden", Key=key, Body=b"kept")["VersionId"] for key in ["report/a", "report/b"]
+    }
+    source.delete_object(Bucket="hidden", Key="report/a")
+    run("hidden", "--apply")
+    source.delete_object(Bucket="hidden", Key="report/b")
+    for key in "report", "top/below", "top/far/below", "top":
+        source.put_object(Bucket="hidden", Key=key, Body=b"new")
+    for _ in range(2):
+        totals, found = run("hidden", "--apply", "--delete", "--verify", code=8)
+        assert totals["deleted"] == 0 and found["the listing"].startswith("omitted"), found
+        assert [read("hidden", key, VersionId=id) for key, id in ids.items()] == [b"kept"] * 2
+        assert refusal(gateway.head_object, Bucket="hidden", Key="report/b") == 404
+        assert read("hidden", "report") == b"new"
+    found = run("hidden", "--apply", *key_list("hidden"), code=8)[1]
+    assert sorted(found) == ["report/a", "report/b", "top/below", "top/far/below"], found
+
+    # Objects become folders and the reverse. The last run also sets the quota.
+    source.create_bucket(Bucket="swap")
+    old, new = ["d/x", "f"], ["d", "f/x"]
+    for key in old:
+        source.put_object(Bucket="swap", Key=key, Body=b"old")
+    stores.set_minio_quota("swap", 123456)
+    assert "--final" in run("swap", "--apply")[1]["the bucket's quota setting"]
+    for key in old:
+        source.delete_object(Bucket="swap", Key=key)
+    for key in new:
+        source.put_object(Bucket="swap", Key=key, Body=b"new")
+    run("swap", "--apply", "--quick", "--delete", "--final")
+    assert [read("swap", key) for key in new] == [b"new"] * 2
+    assert "123456" in subprocess.check_output([os.environ["GABION"], "quota", "list", "-o", "json"], text=True)
+
+    # Tags, holds and deletions in Gabion survive later runs, while the rest still follows the source.
+    source.create_bucket(Bucket="ours", ObjectLockEnabledForBucket=True)
+    name = {"Bucket": "ours", "Key": "k"}
+    ids = [source.put_object(**name, Body=b"", Tagging="from=source")["VersionId"] for _ in range(3)]
+    run("ours", "--apply")
+    ours, later = ([{"Key": "from", "Value": value}] for value in ("gabion", "later"))
+    gateway.delete_object(**name, VersionId=ids[0])
+    gateway.put_object_tagging(**name, VersionId=ids[1], Tagging={"TagSet": ours})
+    gateway.put_object_legal_hold(**name, VersionId=ids[2], LegalHold={"Status": "ON"})
+    source.put_object_tagging(**name, VersionId=ids[2], Tagging={"TagSet": later})
+    totals = run("ours", "--apply", "--delete", code=8)[0]
+    assert [totals[field] for field in ("copied", "deleted", "updated", "omitted")] == [0, 0, 1, 3], totals
+    assert refusal(gateway.head_object, **name, VersionId=ids[0]) == 404
+    assert [gateway.get_object_tagging(**name, VersionId=id)["TagSet"] for id in ids[1:]] == [ours, later]
+    assert gateway.head_object(**name)["ObjectLockLegalHoldStatus"] == "ON"
+    gateway.delete_object(Bucket="swap", Key="d")
+    assert "--revive" in run("swap", "--apply", code=8)[1]["d"]
+    assert run("swap", "--apply", "--revive")[0]["copied"] == 1
+
+
+class Amazon(http.server.BaseHTTPRequestHandler):
+    """Has one key, whose `versions` contain their own ids. Those that are `archived` cannot be read."""
+
+    versions, archived, paths = [], set(), []
+
+    def log_message(self, *_):
+        pass
+
+    def version_string(self):
+        return "AmazonS3"
+
+    def reply(self, body, status=200, headers=()):
+        self.send_response(status)
+        for name, value in {"Content-Length": len(body), **dict(headers)}.items():
+            self.send_header(name, value)
+        self.end_headers()
+        self.wfile.write(body.encode() if self.command == "GET" else b"")
+
+    def do_GET(self):
+        self.paths.append(self.path)
+        query = dict(urllib.parse.parse_qsl(urllib.parse.urlsplit(self.path).query, keep_blank_values=True))
+        etags = {id: hashlib.md5(id.encode()).hexdigest() for id in self.versions}
+        if "versions" in query:
+            listed = [
+                f"<Version><Key>k</Key><VersionId>{id}</VersionId><ETag>{etags[id]}</ETag><Size>{len(id)}</Size>"
+                f"<LastModified>2026-01-0{day}T00:00:00Z</LastModified></Version>"
+                for day, id in enumerate(self.versions, 1)
+            ]
+            self.reply(f"<ListVersionsResult>{''.join(reversed(listed))}</ListVersionsResult>")
+        elif "versioning" in query:
+            self.reply("<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")
+        elif "max-keys" in query:
+            self.reply("<ListBucketResult><Contents><Key>k</Key></Contents></ListBucketResult>")
+        elif list(query) != ["versionId"]:
+            self.reply("<Error><Code>NoSuchConfiguration</Code></Error>", 404)
+        elif (id := query["versionId"]) not in self.archived:
+            self.reply(id, 200, {"ETag": etags[id]})
+        elif self.command == "HEAD":
+            self.reply(id, 200, {"ETag": etags[id], "x-amz-storage-class": "GLACIER"})
+        else:
+            self.reply("<Error><Code>InvalidObjectState</Code></Error>", 403)
+
+    do_HEAD = do_GET
+
+
+def archives():
+    server = http.server.ThreadingHTTPServer((HOST, 0), Amazon)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    port = server.server_address[1]
+
+    def check(versions, archived, stored, current):
+        Amazon.versions, Amazon.archived = [name * 32 for name in versions], {name * 32 for name in archived}
+        for is_repeated in False, True:
+            totals = run("tiers", "--apply", port=port, code=0 if stored == versions else 8)[0]
+            assert not is_repeated or totals["copied"] == totals["deleted"] == 0, totals
+            listing = gateway.list_object_versions(Bucket="tiers")
+            assert "".join(version["VersionId"][0] for version in reversed(listing["Versions"])) == stored
+            assert len(listing.get("DeleteMarkers", [])) == (0 if current else 1)
+            if current:
+                assert read("tiers", "k") == current.encode() * 32
+            else:
+                assert refusal(gateway.head_object, Bucket="tiers", Key="k") == 404
+
+    check("abc", archived="b", stored="ac", current="c")
+    check("abcd", archived="bd", stored="ac", current=None)
+    # `b` could be put in its place only by deleting `c`, which would not come back.
+    check("abcd", archived="c", stored="acd", current="d")
+    check("abcd", archived="", stored="abcd", current="d")
+
+    # If the process of a profile fails, the import does not use the machine's role instead.
+    address = f"http://{HOST}:{port}"
+    pathlib.Path(".aws/config").write_text("[profile broken]\ncredential_process = false\n")
+    variables = {"AWS_PROFILE": "broken", "AWS_CONTAINER_CREDENTIALS_FULL_URI": f"{address}/role"}
+    Amazon.paths.clear()
+    words = [os.environ["GABION"], "import", "s3://tiers", "--endpoint", address]
+    ended = subprocess.run(words, env=os.environ | variables, capture_output=True, text=True)
+    assert f"{address}/tiers: no credentials" in ended.stderr and Amazon.paths == [], (ended, Amazon.paths)
 
 
 class BadSource(http.server.BaseHTTPRequestHandler):
@@ -361,7 +511,7 @@ def faults():
     changes["/flaky/parts"] = lambda: put_in_parts(source, "flaky", "parts", [5 << 20, 2])
     BadSource.hook = staticmethod(lambda path: changes.pop(path, lambda: None)())
     write_credentials(("expired", "expired"))
-    totals, found = run("flaky", "--apply", port=port)
+    totals, found = run("flaky", "--apply", *key_list("flaky"), port=port)
     assert (
         not changes and found == {} and totals["unchanged"] >= stored and totals["unchanged"] + totals["copied"] == 30
     )
@@ -369,4 +519,4 @@ def faults():
 
 
 write_credentials(KEY)
-{"minio": minio, "seaweedfs": seaweedfs, "findings": findings, "faults": faults}[sys.argv[1]]()
+{scenario.__name__: scenario for scenario in (minio, seaweedfs, findings, caution, archives, faults)}[sys.argv[1]]()

@@ -83,6 +83,16 @@ fn an_import_survives_a_bad_source_and_being_killed() {
     from_store("faults");
 }
 
+#[test]
+fn an_import_keeps_what_it_cannot_see_and_what_was_changed_here() {
+    from_store("caution");
+}
+
+#[test]
+fn an_unreadable_version_never_leaves_an_older_one_current() {
+    from_store("archives");
+}
+
 fn from_files(scenario: &str) {
     if let Some(why) = missing(&["python3", "rsync", "setfacl"]) {
         return skip(&format!("moving_in, {scenario}"), &why);

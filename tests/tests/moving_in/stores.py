@@ -9,9 +9,13 @@ import signal
 import socket
 import subprocess
 import time
+import urllib.request
 
 import boto3
+from botocore.auth import S3SigV4Auth
+from botocore.awsrequest import AWSRequest
 from botocore.config import Config
+from botocore.credentials import Credentials
 from botocore.exceptions import BotoCoreError, ClientError
 
 HOST, PORT = os.environ["SPARE_ADDRESS"].rsplit(":", 1)
@@ -64,6 +68,14 @@ def start(words, **variables):
 def minio():
     words = ["minio", "server", "--quiet", "--address", f"{HOST}:{PORT}", "data"]
     return start(words, MINIO_ROOT_USER=KEY[0], MINIO_ROOT_PASSWORD=KEY[1], MINIO_BROWSER="off", MINIO_UPDATE="off")
+
+
+def set_minio_quota(bucket, size):
+    url = f"http://{HOST}:{PORT}/minio/admin/v3/set-bucket-quota?bucket={bucket}"
+    body = json.dumps({"size": size, "quotatype": "hard"}).encode()
+    request = AWSRequest("PUT", url, data=body)
+    S3SigV4Auth(Credentials(*KEY), "s3", "us-east-1").add_auth(request)
+    urllib.request.urlopen(urllib.request.Request(url, body, dict(request.headers), method="PUT")).close()
 
 
 def seaweedfs():

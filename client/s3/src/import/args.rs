@@ -33,8 +33,8 @@ pub(crate) struct Arguments {
     /// Its name in Gabion [default: the same]
     #[arg(value_name = "NAME")]
     pub(super) name: Option<String>,
-    /// Address of the store [default: Amazon S3]
-    #[arg(long, value_name = "URL", env = "AWS_ENDPOINT_URL", hide_env_values = true, value_parser = endpoint)]
+    /// Address of the store [default: the one that the AWS command line would use]
+    #[arg(long, value_name = "URL", value_parser = endpoint)]
     pub(super) endpoint: Option<Url>,
     /// Region of the bucket [default: ask the store]
     #[arg(long, value_name = "NAME", env = "AWS_REGION", hide_env_values = true)]
@@ -60,7 +60,13 @@ pub(crate) struct Arguments {
     /// Read back what earlier runs have stored, and compare it with the source's ETags and checksums
     #[arg(long, conflicts_with = "quick")]
     pub(super) verify: bool,
-    /// This is the last run, so turn the bucket's lifecycle rules on
+    /// Also look for the keys in this file, which the source may not list; one on each line
+    #[arg(long, value_name = "FILE")]
+    pub(super) keys: Option<PathBuf>,
+    /// Copy the versions again that were imported, and then deleted in Gabion
+    #[arg(long)]
+    pub(super) revive: bool,
+    /// This is the last run, so turn the bucket's lifecycle rules and quota on
     #[arg(long = "final")]
     pub(super) is_final: bool,
     /// Keep the policies and ACLs that allow access without a key
@@ -97,7 +103,7 @@ fn source_bucket(text: &str) -> Result<String, &'static str> {
     }
 }
 
-fn endpoint(text: &str) -> Result<Url, &'static str> {
+pub(super) fn endpoint(text: &str) -> Result<Url, &'static str> {
     let url = Url::parse(text.trim())
         .ok()
         .filter(|url| matches!(url.scheme(), "http" | "https"));

@@ -1,17 +1,20 @@
 //! Makes the versions of one key in the cluster like those in the source.
 
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use futures_util::TryStreamExt as _;
 use gabion_client::objects::{DIRECTORY_MARKER, ETAG, TAGS};
 use gabion_client::terminal::Failure;
 use gabion_client::terminal::text::count;
-use gabion_client::versions::{Governance, VERSIONS_DIRECTORY, archived_path};
-use gabion_client::{AttributeFilter, FsPath, Metadata, Precondition};
+use gabion_client::versions::{Governance, Retention, RetentionMode, VERSIONS_DIRECTORY, archived_path};
+use gabion_client::{AttributeChange, AttributeFilter, FsPath, Metadata, Precondition};
 use gabion_protocol::messages::master::VERSION_SEPARATOR;
+use gabion_protocol::process::wall_ms;
 
+use super::baseline;
 use super::context::Import;
-use super::plan::{self, Listed, NULL};
+use super::plan::{self, Listed, NULL, is_copy};
 use super::report::Finding;
 use super::trouble::{Outcome, Trouble};
 use super::version;
@@ -20,9 +23,18 @@ use crate::objects::{attributes, imported, versions};
 use crate::store::{self, Object};
 
 /// The attributes with which the stored versions are listed.
-pub(super) const STORED_ATTRIBUTES: [&str; 5] = [imported::SOURCE, ETAG, TAGS, acl::ATTRIBUTE, DIRECTORY_MARKER];
+pub(super) const STORED_ATTRIBUTES: [&str; 6] = [
+    imported::SOURCE,
+    baseline::ATTRIBUTE,
+    ETAG,
+    TAGS,
+    acl::ATTRIBUTE,
+    DIRECTORY_MARKER,
+];
 /// How often a key is listed while it keeps changing.
 const ATTEMPTS_MAX: usize = 5;
+/// The id of the original of a delete marker that has none **[format]**. It stands in for a current version that cannot be copied.
+const PLACEHOLDER: &str = "placeholder";
 
 /// Imports the `history` of `key`. `copies` are its versions in the cluster, if they have been listed.
 pub(super) async fn import(
@@ -48,30 +60,32 @@ pub(super) async fn import(
     conclude(&import, &key, attempts.await)
 }
 
-/// Treats the imported versions of `key` as gone, if the source really has none.
-pub(super) async fn remove_if_gone(import: Arc<Import>, key: String) -> Result<(), Failure> {
-    let removed = async {
-        let object = place(&import, &key)?;
-        match import.source.history(&key).await? {
-            Some(history) if history.is_empty() && import.source.has_object(&key).await? => Err(Trouble::Refused(
-                "the source has it, but no longer lists it, probably because a shorter key is a file".to_owned(),
-            )),
-            Some(history) if history.is_empty() => {
-                Box::pin(synchronize(
-                    &import,
-                    &object,
-                    &[],
-                    &stored_versions(&import, &object).await?,
-                ))
-                .await
-            }
-            _ => Ok(()),
-        }
-    };
-    conclude(&import, &key, removed.await)
+/// Imports a `key` that was blocked.
+pub(super) async fn import_again(run: Arc<Import>, key: String) -> Result<(), Failure> {
+    match run
+        .source
+        .history(&key)
+        .await
+        .and_then(|history| history.ok_or(Trouble::Changed))
+    {
+        Ok(history) => import(run, key, history, None).await,
+        Err(trouble) => conclude(&run, &key, Err(trouble)),
+    }
 }
 
-fn conclude(import: &Import, key: &str, outcome: Outcome) -> Result<(), Failure> {
+/// Imports a `key` that the source's listing lacks so far, unless that is only because the key comes late.
+pub(super) async fn import_if_gone(run: Arc<Import>, key: String) -> Result<(), Failure> {
+    match run.source.history(&key).await {
+        Ok(Some(history)) if history.is_empty() || run.source.hides_keys() => import(run, key, history, None).await,
+        listed => conclude(&run, &key, listed.map(drop)),
+    }
+}
+
+pub(super) fn unlisted() -> Trouble {
+    Trouble::Refused("the source has it, but does not list it, probably because a shorter key is a file".to_owned())
+}
+
+pub(super) fn conclude(import: &Import, key: &str, outcome: Outcome) -> Result<(), Failure> {
     match outcome {
         Ok(()) => {}
         Err(Trouble::Changed) => import.report.add(
@@ -80,6 +94,10 @@ fn conclude(import: &Import, key: &str, outcome: Outcome) -> Result<(), Failure>
             "it keeps changing, or the source lists it and cannot find it",
         ),
         Err(Trouble::Refused(why)) => import.report.add(Finding::Omitted, key, &why),
+        Err(Trouble::Blocked(why)) => match &mut *import.blocked.lock() {
+            Some(blocked) => blocked.push(key.to_owned()),
+            None => import.report.add(Finding::Omitted, key, &why),
+        },
         Err(Trouble::Fatal(failure)) => return Err(failure),
     }
     Ok(())
@@ -155,78 +173,267 @@ fn folder_history(import: &Import, key: &str, history: &[Listed]) -> Outcome<Vec
     ))
 }
 
-async fn synchronize(import: &Arc<Import>, object: &Object, history: &[Listed], stored: &[Metadata]) -> Outcome {
-    let folder = object
-        .is_directory()
-        .then(|| folder_history(import, &object.key, history))
-        .transpose()?;
-    let (history, mut copies) = (
-        folder.as_deref().unwrap_or(history),
-        Vec::from_iter(stored.iter().map(as_listed)),
-    );
-    if let (true, [Some(copy)], [original]) = (object.is_directory(), &mut copies[..], history) {
+fn omit(import: &Import, object: &Object, version: &Listed, why: &str) {
+    let text = match version.id.as_str() {
+        NULL if !import.source.is_versioned => why.to_owned(),
+        id => format!("the version {id}: {why}"),
+    };
+    import.report.add(Finding::Omitted, &object.key, &text);
+}
+
+/// Leaves those versions out of `history` that were imported, and have no copy any more.
+fn drop_deleted(import: &Import, object: &Object, history: &mut Vec<Listed>, copies: &[Option<Listed>]) {
+    let ids = HashSet::<&str>::from_iter(copies.iter().flatten().map(|copy| copy.id.as_str()));
+    history.retain(|listed| {
+        let is_deleted = !ids.contains(listed.id.as_str()) && import.journal.contains(&object.key, listed);
+        if is_deleted {
+            omit(
+                import,
+                object,
+                listed,
+                "it was deleted or replaced in Gabion; --revive copies it again",
+            );
+        }
+        !is_deleted
+    });
+}
+
+/// Leaves those versions out of `history` that belong before a stored one, and cannot be put there. That takes deleting the newer
+/// copies and importing them again, which must not start unless it can end.
+async fn drop_uninsertable(
+    import: &Import,
+    object: &Object,
+    history: &mut Vec<Listed>,
+    stored: &[Metadata],
+) -> Outcome {
+    let by_id: HashMap<_, _> = stored
+        .iter()
+        .filter_map(|found| Some((imported::original(found)?.1, found)))
+        .collect();
+    let copy_of = |listed: &Listed| {
+        let found = by_id.get(listed.id.as_str()).copied();
+        found.filter(|found| as_listed(found).is_some_and(|copy| is_copy(&copy, listed)))
+    };
+    let end = history
+        .iter()
+        .rposition(|listed| copy_of(listed).is_some())
+        .map_or(0, |last| last + 1);
+    let (mut gaps, mut dropped) = (Vec::new(), HashSet::new());
+    for listed in &history[..end] {
+        let copy = copy_of(listed);
+        if copy.is_some() && gaps.is_empty() {
+            continue;
+        }
+        let is_locked = copy.map(versions::info).is_some_and(|version| {
+            let binds =
+                |retention: Retention| retention.mode == RetentionMode::Compliance && retention.until_ms > wall_ms();
+            version.has_legal_hold || version.retention.is_some_and(binds)
+        });
+        let readable = match is_locked {
+            true => Err(Trouble::Refused("it is locked".to_owned())),
+            false => Box::pin(version::require_readable(import, object, listed)).await,
+        };
+        match (readable, copy) {
+            (Ok(()), None) => gaps.push(listed),
+            (Ok(()), Some(_)) => {}
+            (Err(Trouble::Refused(why)), None) => {
+                omit(import, object, listed, &why);
+                dropped.insert(listed.id.clone());
+            }
+            (Err(Trouble::Refused(why)), Some(_)) => {
+                for gap in gaps.drain(..) {
+                    omit(
+                        import,
+                        object,
+                        gap,
+                        &format!("it belongs before {}, which cannot be copied again: {why}", listed.id),
+                    );
+                    dropped.insert(gap.id.clone());
+                }
+            }
+            (Err(trouble), _) => return Err(trouble),
+        }
+    }
+    history.retain(|listed| !dropped.contains(&listed.id));
+    Ok(())
+}
+
+async fn synchronize(import: &Arc<Import>, object: &Object, listed: &[Listed], stored: &[Metadata]) -> Outcome {
+    let (options, key) = (&import.options, object.key.as_str());
+    let mut history = match object.is_directory() {
+        true => folder_history(import, key, listed)?,
+        false => listed.to_vec(),
+    };
+    let mut copies = Vec::from_iter(stored.iter().map(as_listed));
+    if let (true, [Some(copy)], [original]) = (object.is_directory(), &mut copies[..], &history[..]) {
         // A directory stores no ETag.
         copy.content.clone_from(&original.content);
     }
+    if !options.revive {
+        drop_deleted(import, object, &mut history, &copies);
+    }
+    drop_uninsertable(import, object, &mut history, stored).await?;
     let written_here =
         || Trouble::Refused("it was also written in Gabion; delete it there to import the source's".to_owned());
-    let plan = plan::decide(history, &copies).ok_or_else(written_here)?;
-    let (options, report) = (&import.options, &import.report);
-    if !plan.gone.is_empty() && !options.delete {
+    let plan = plan::decide(&history, &copies).ok_or_else(written_here)?;
+    let copies_at =
+        |positions: &[usize]| Vec::from_iter(positions.iter().filter_map(|&at| Some((at, copies[at].as_ref()?))));
+
+    let (mut gone, mut placeholders, mut is_hidden) = (Vec::new(), Vec::new(), false);
+    let listed_ids = HashSet::<&str>::from_iter(listed.iter().map(|listed| listed.id.as_str()));
+    for (at, copy) in copies_at(&plan.gone) {
+        if copy.id == PLACEHOLDER {
+            placeholders.push(at);
+        } else if !listed_ids.contains(copy.id.as_str()) && import.source.has_version(key, Some(&copy.id)).await? {
+            is_hidden = true;
+        } else {
+            gone.push(at);
+        }
+    }
+    if !gone.is_empty() && !options.delete {
         let text = format!(
             "the source has deleted {}, which --delete would delete here too",
-            count(plan.gone.len() as u64, "version")
+            count(gone.len() as u64, "version")
         );
-        report.add(Finding::Gone, &object.key, &text);
+        import.report.add(Finding::Gone, key, &text);
     }
     for &(original, copy) in &plan.unchanged {
-        Box::pin(version::refresh(import, object, &history[original], &stored[copy])).await?;
+        import.journal.add(key, &history[original]).await?;
+        match Box::pin(version::refresh(import, object, &history[original], &stored[copy])).await {
+            Err(Trouble::Refused(why)) => omit(import, object, &history[original], &why),
+            refreshed => refreshed?,
+        }
     }
+
     // Without versions, the new object replaces the old one in a single step.
     let outdated = plan.outdated.iter().filter(|_| object.has_versions());
-    let mut doomed = Vec::from_iter(outdated.chain(plan.gone.iter().filter(|_| options.delete)));
-    doomed.sort();
-    for at in &doomed {
-        if options.apply {
-            delete(object, &stored[**at]).await?;
-        }
-        report.count(|totals| totals.deleted += 1);
+    let mut doomed = Vec::from_iter(outdated.chain(gone.iter().filter(|_| options.delete)).copied());
+    doomed.sort_unstable();
+    let is_replaced = !object.has_versions() && !plan.missing.is_empty();
+    let leaving = if is_replaced {
+        Vec::from_iter(0..stored.len())
+    } else {
+        doomed.clone()
+    };
+    for (_, copy) in copies_at(&leaving) {
+        import.journal.withdraw(key, copy).await?;
     }
-    let mut remaining = stored
-        .iter()
-        .enumerate()
-        .filter(|(at, _)| doomed.binary_search(&at).is_err());
-    let mut current = remaining.next_back().map(|(_, newest)| newest.clone());
-    for &at in &plan.missing {
-        let is_there = |newest: &&Metadata| !versions::info(newest).is_marker;
+    if object.has_versions() && !plan.outdated.is_empty() {
+        import.journal.save().await?;
+    }
+    for &at in &doomed {
+        if options.apply {
+            delete(object, &stored[at]).await?;
+        }
+        import.report.count(|totals| totals.deleted += 1);
+    }
+    let remaining = || (0..stored.len()).filter(|at| doomed.binary_search(at).is_err());
+    let mut current = remaining().next_back().map(|at| stored[at].clone());
+    let copied = Box::pin(copy_missing(import, object, &history, &plan.missing, &mut current)).await;
+
+    // The time of the source's current version, if the cluster lacks that version.
+    let newer_ms = match &copied {
+        Ok(true) if is_hidden && history.is_empty() => {
+            let newest = remaining()
+                .filter_map(|at| copies[at].as_ref())
+                .rfind(|copy| copy.id != PLACEHOLDER);
+            match newest {
+                Some(copy) if object.has_versions() && !import.source.is_current(key, &copy.id).await? => {
+                    Some(copy.created_ms)
+                }
+                _ => None,
+            }
+        }
+        Ok(true) => None,
+        // The next attempt replaces the object in one step.
+        Err(Trouble::Changed) if !object.has_versions() => None,
+        Err(Trouble::Fatal(_)) => return copied.map(drop),
+        Ok(false) | Err(_) => history.last().map(|newest| newest.created_ms),
+    };
+    if options.apply {
+        let is_served = |newest: &Metadata| !versions::info(newest).is_marker;
+        match newer_ms {
+            Some(created_ms) => {
+                if let Some(older) = current
+                    .take()
+                    .filter(|newest| is_served(newest) && copies.iter().all(Option::is_some))
+                {
+                    retire(object, &older, created_ms).await?;
+                }
+            }
+            None => {
+                for &at in &placeholders {
+                    delete(object, &stored[at]).await?;
+                }
+            }
+        }
+        let has_changed = !doomed.is_empty() || !plan.missing.is_empty() || newer_ms.is_some();
+        if has_changed && !current.as_ref().is_some_and(is_served) {
+            let removed = if object.is_directory() {
+                store::child(&object.path, "marker")?
+            } else {
+                object.path.clone()
+            };
+            object.bucket.remove_empty_parents(&removed).await?;
+        }
+    }
+    copied.and(if is_hidden { Err(unlisted()) } else { Ok(()) })
+}
+
+/// Copies the versions at the positions `missing` in `history`, and skips those that cannot be copied. Keeps `current` at the newest
+/// version in the cluster. Returns `false` if it has skipped the last one.
+async fn copy_missing(
+    import: &Arc<Import>,
+    object: &Object,
+    history: &[Listed],
+    missing: &[usize],
+    current: &mut Option<Metadata>,
+) -> Outcome<bool> {
+    for &at in missing {
+        let (listed, is_newest) = (&history[at], at + 1 == history.len());
         let precondition = current
             .as_ref()
-            .filter(is_there)
+            .filter(|newest| !versions::info(newest).is_marker)
             .map_or(Precondition::Absent, |newest| Precondition::Version(newest.version()));
-        let copied = Box::pin(version::copy(
-            import,
-            object,
-            &history[at],
-            precondition,
-            at + 1 == history.len(),
-        ))
-        .await;
-        current = copied.map_err(|trouble| match trouble {
-            Trouble::Refused(why) if history[at].id != NULL || history.len() > 1 => {
-                Trouble::Refused(format!("the version {} and the newer ones: {why}", history[at].id))
+        match Box::pin(version::copy(import, object, listed, precondition, is_newest)).await {
+            Ok(copy) => {
+                *current = copy;
+                import.journal.add(&object.key, listed).await?;
             }
-            trouble => trouble,
-        })?;
+            Err(Trouble::Refused(why)) if is_newest => {
+                omit(
+                    import,
+                    object,
+                    listed,
+                    &format!("{why}; the key has no current object until this is copied"),
+                );
+                return Ok(false);
+            }
+            Err(Trouble::Refused(why)) => omit(import, object, listed, &why),
+            Err(trouble) => return Err(trouble),
+        }
     }
-    let has_changed = !doomed.is_empty() || !plan.missing.is_empty();
-    if options.apply && has_changed && current.is_none_or(|newest| versions::info(&newest).is_marker) {
-        let removed = if object.is_directory() {
-            store::child(&object.path, "marker")?
-        } else {
-            object.path.clone()
-        };
-        object.bucket.remove_empty_parents(&removed).await?;
+    Ok(true)
+}
+
+/// Stops serving the copy `older`, which the source has superseded at `created_ms`.
+async fn retire(object: &Object, older: &Metadata, created_ms: i64) -> Outcome {
+    if !object.has_versions() {
+        return delete(object, older).await;
     }
+    let original = vec![
+        imported::attribute(created_ms, PLACEHOLDER),
+        AttributeChange::Imported {
+            created_ms,
+            is_null: false,
+        },
+    ];
+    let change = store::change(Some(Precondition::Version(older.version())), original);
+    object
+        .bucket
+        .names()
+        .add_delete_marker_without_trash(&object.path, change)
+        .await?;
     Ok(())
 }
 

@@ -1,6 +1,6 @@
 //! `gabion import`: copies a bucket from another S3 store. `docs/start/move-in.md` is its manual.
 //!
-//! The import keeps no journal. Each version [records its original](crate::objects::imported) in the command that creates it, so
+//! Each version [records its original](crate::objects::imported) in the command that creates it, so
 //! comparing the two listings shows what is left to do, however the previous run has ended.
 //!
 //! | module | task |
@@ -9,6 +9,8 @@
 //! | [`settings`] | creates the bucket, and copies its settings |
 //! | [`walk`] | pairs the keys of both listings |
 //! | [`missed`] | finds the keys that a faulty listing has skipped |
+//! | [`unlisted`] | names the keys that no listing shows |
+//! | [`journal`], [`baseline`] | tell what has been deleted or changed in the cluster |
 //! | [`plan`] | decides what one key needs |
 //! | [`key`], [`version`] | carry that out |
 //! | [`digests`] | compares the bytes with the source's ETag and checksum |
@@ -16,13 +18,17 @@
 //!
 //! Invariants:
 //! * The versions of a key arrive from the oldest to the newest, and each appears with all its attributes and locks.
-//! * Nothing that was written to the cluster by another way is replaced or deleted.
+//! * Nothing that was written to the cluster by another way is replaced or deleted, and nothing that was deleted there comes back.
+//! * A copy is deleted only if the source answers that it lacks the original. Missing from a listing is not enough.
+//! * If the current version cannot be copied, no older one takes its place.
 //! * Whatever is left out or becomes public is named.
-//! * Memory does not depend on the number of keys.
+//! * Only the journal, `--keys` and the blocked keys need more memory for a larger bucket.
 
 mod args;
+mod baseline;
 mod context;
 mod digests;
+mod journal;
 mod key;
 mod missed;
 mod plan;
@@ -30,6 +36,7 @@ mod report;
 mod settings;
 mod source;
 mod trouble;
+mod unlisted;
 mod version;
 mod walk;
 
@@ -38,10 +45,12 @@ use std::sync::Arc;
 use gabion_client::terminal::Failure;
 use gabion_client::{Client, ErrorCode};
 use gabion_protocol::Feature;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 pub(crate) use args::Arguments;
 use context::Import;
+use journal::Journal;
 use report::Report;
 use source::Source;
 use trouble::Trouble;
@@ -91,6 +100,8 @@ pub(crate) async fn run(options: Arguments) -> Result<(), Failure> {
         source,
         bucket,
         directory: None,
+        journal: Journal::default(),
+        blocked: Mutex::new(Some(Vec::new())),
         report,
         memory: Semaphore::new(FETCHED_BYTES_MAX),
         threads: HashThreads::default(),
@@ -99,9 +110,10 @@ pub(crate) async fn run(options: Arguments) -> Result<(), Failure> {
         .await
         .map_err(of_settings)?;
     let import = Arc::new(import);
-    walk::all_keys(&import)
-        .await
-        .map_err(|trouble| trouble.into_failure("list the bucket"))?;
+    let walked = walk::all_keys(&import).await;
+    let saved = import.journal.save().await;
+    walked.map_err(|trouble| trouble.into_failure("list the bucket"))?;
+    saved.map_err(|trouble| trouble.into_failure("record the imported versions"))?;
     settings::finish(&import, pending).await.map_err(of_settings)?;
     drop(progress);
     import.report.finish(&client).await

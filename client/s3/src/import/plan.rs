@@ -50,7 +50,7 @@ pub(super) fn decide(source: &[Listed], stored: &[Option<Listed>]) -> Option<Pla
     (changes_nothing || stored.iter().all(Option::is_some)).then_some(plan)
 }
 
-fn is_copy(copy: &Listed, original: &Listed) -> bool {
+pub(super) fn is_copy(copy: &Listed, original: &Listed) -> bool {
     let has_content = match (&copy.content, &original.content) {
         (Some((stored, copied)), Some((etag, length))) => copied == length && (stored == etag || !can_keep(etag)),
         (copied, listed) => copied == listed,

@@ -1,17 +1,21 @@
 //! Creates the bucket, and copies its settings.
 //!
-//! The settings that restrict access come before the first object. Two must wait until the objects are copied. Versions cannot be
-//! imported while versioning is suspended. Lifecycle rules would add delete markers of their own, so they wait for the final run.
+//! The settings that restrict access come before the first object. Three must wait until the objects are copied. Versions cannot be
+//! imported while versioning is suspended. Lifecycle rules would add delete markers of their own, and a quota could stop the copy, so
+//! they wait for the final run.
 //!
-//! The bucket records its source, and a checksum of each imported setting. A setting with another checksum was made in Gabion, and stays.
+//! The bucket records its source, and a hash of each imported setting. A setting with another hash was made in Gabion, and stays.
 
 use std::sync::atomic::Ordering;
 
 use gabion_client::terminal::Failure;
+use gabion_client::terminal::text::size;
 use gabion_client::versions::{VersionChange, Versioning};
-use gabion_client::{AttributeChange, AttributeFilter, ChangeOptions, Metadata};
+use gabion_client::{AttributeChange, AttributeFilter, ChangeOptions, Metadata, QuotaChange, QuotaLimits};
 
+use super::baseline;
 use super::context::Import;
+use super::journal::Journal;
 use super::report::Finding;
 use super::source::objects::parse_acl;
 use super::trouble::{Outcome, Trouble};
@@ -38,7 +42,7 @@ const KINDS: [(Kind, &str); 7] = [
 const OTHERS: [(&str, &[&str]); 12] = [
     ("accelerate", &[">Enabled<"]),
     ("analytics", &["<Id>"]),
-    ("encryption", &["kms", "KMS"]),
+    ("encryption", &["<SSEAlgorithm>"]),
     ("intelligent-tiering", &["<Id>"]),
     ("inventory", &["<Id>"]),
     ("logging", &["<TargetBucket>"]),
@@ -53,15 +57,13 @@ const OTHERS: [(&str, &[&str]); 12] = [
 /// The attribute of a bucket with the URL of its source **[format]**.
 const SOURCE: &str = "s3.import-source";
 
-/// Returns the attribute with the checksum of the imported setting `name` **[format]**.
+/// Returns the attribute with the hash of the imported setting `name` **[format]**.
 fn record_name(name: &str) -> String {
     format!("s3.import-{name}")
 }
 
-fn checksum(document: Option<&str>) -> String {
-    document.map_or_else(String::new, |document| {
-        format!("{:08x}", crc32fast::hash(document.as_bytes()))
-    })
+fn hash(document: Option<&str>) -> String {
+    baseline::hash(document.unwrap_or_default().as_bytes())
 }
 
 /// Returns the bucket's directory with the records of earlier imports. Fails if they suggest that this is the wrong source.
@@ -102,6 +104,7 @@ async fn read_records(import: &Import) -> Outcome<Option<Metadata>> {
 pub(super) struct Pending {
     suspends: bool,
     lifecycle: Option<String>,
+    quota: Option<u64>,
 }
 
 /// Reads the settings of the source, and gives the bucket those that come first. A dry run only reports them.
@@ -116,6 +119,10 @@ pub(super) async fn begin(import: &mut Import, store: &Store) -> Outcome<Pending
     for kind in [Kind::Policy, Kind::Acl] {
         require_consent(import, kind, stored.as_ref().and_then(|stored| stored.document(kind)))?;
     }
+    let is_new = records
+        .as_ref()
+        .is_none_or(|records| records.attribute(SOURCE).is_none());
+    import.journal = Box::pin(Journal::open(&store.root, &bucket, is_new, !import.options.apply)).await?;
     let mut pending = Pending {
         suspends: versioning.or(before).is_some_and(|versioning| versioning.is_suspended),
         ..Pending::default()
@@ -144,18 +151,19 @@ pub(super) async fn begin(import: &mut Import, store: &Store) -> Outcome<Pending
         let recorded = records
             .as_ref()
             .and_then(|records| records.attribute(&record_name(name)));
-        let is_imported = recorded.unwrap_or_default() == checksum(old).as_bytes();
+        let is_imported = recorded.unwrap_or_default() == hash(old).as_bytes();
         let copied = copy(import, &keys, (kind, name), (old, is_imported), &mut pending).await;
         report(import, name, copied)?;
     }
+    let quota = read_quota(import, &mut pending).await;
+    report(import, "quota", quota)?;
     for (name, signs) in OTHERS {
-        let is_used = |body: bytes::Bytes| {
-            // MinIO answers with an example in a comment.
-            let text = String::from_utf8_lossy(&body);
-            let text = text.split("<!--").next().unwrap_or_default();
-            signs.iter().any(|sign| text.contains(sign))
-        };
-        let found = match import.source.setting(name).await.map(|body| body.is_some_and(is_used)) {
+        let setting = import.source.setting(name).await;
+        let body = setting.as_ref().ok().and_then(Option::as_deref).unwrap_or_default();
+        let text = String::from_utf8_lossy(body).into_owned();
+        // MinIO answers with an example in a comment.
+        let text = text.split("<!--").next().unwrap_or_default();
+        let found = match setting.map(|_| signs.iter().any(|sign| text.contains(sign))) {
             Ok(true) if name == "uploads" => {
                 import.report.add(
                     Finding::Note,
@@ -164,12 +172,43 @@ pub(super) async fn begin(import: &mut Import, store: &Store) -> Outcome<Pending
                 );
                 continue;
             }
+            // Every bucket at Amazon has this.
+            Ok(true) if name == "encryption" && text.contains(">AES256<") => {
+                let text = "it is not copied; in Gabion, encryption is up to the disks";
+                import.report.add(Finding::Note, &subject(name), text);
+                continue;
+            }
             Ok(true) => Err(Trouble::Refused("Gabion has no such setting".to_owned())),
             unused => unused.map(drop),
         };
         report(import, name, found)?;
     }
     Ok(pending)
+}
+
+/// Reads the source's quota, which the final run gives to a bucket that has none.
+async fn read_quota(import: &Import, pending: &mut Pending) -> Outcome {
+    let Some(bytes) = import.source.quota(&import.options.source).await? else {
+        return Ok(());
+    };
+    let found = store::optional(import.bucket.client.quota(&import.bucket.path).await)?;
+    match found.and_then(|found| found.own.limits.bytes) {
+        Some(own) if own == bytes => {}
+        Some(own) => {
+            let why = format!(
+                "it is {}, but the bucket keeps its {} in Gabion",
+                size(bytes),
+                size(own)
+            );
+            return Err(Trouble::Refused(why));
+        }
+        None if import.options.is_final => pending.quota = Some(bytes),
+        None => {
+            let text = format!("its limit of {} will be set by the run with --final", size(bytes));
+            import.report.add(Finding::Note, &subject("quota"), &text);
+        }
+    }
+    Ok(())
 }
 
 /// Fails if the bucket's present `document` of this `kind` would publish the imported objects, unless the user has allowed that.
@@ -284,7 +323,14 @@ async fn copy(
         import.source.has_acls.store(false, Ordering::Relaxed);
     }
     match kind {
-        _ if old == Some(&document) => {}
+        _ if old == Some(&document) && is_imported => {}
+        // Both sides agree, so the setting follows the source from here on.
+        _ if old == Some(&document) => {
+            if import.options.apply {
+                let record = store::change(None, vec![attributes::set(record_name(name), hash(old))]);
+                import.bucket.names().update(&import.bucket.path, record).await?;
+            }
+        }
         Kind::Lifecycle if import.options.is_final => pending.lifecycle = Some(document),
         Kind::Lifecycle => import.report.add(
             Finding::Note,
@@ -318,7 +364,7 @@ async fn put(import: &Import, (kind, name): (Kind, &str), document: Option<&str>
         change
             .attributes
             .changes
-            .push(attributes::set(record_name(name), checksum(document)));
+            .push(attributes::set(record_name(name), hash(document)));
         import.bucket.names().update(&import.bucket.path, change).await?;
     }
     Ok(())
@@ -344,6 +390,23 @@ pub(super) async fn finish(import: &Import, pending: Pending) -> Outcome {
             NewestKeys::default(),
         )
         .await?;
+    }
+    if let Some(bytes) = pending.quota {
+        let limits = QuotaLimits {
+            bytes: Some(bytes),
+            entries: None,
+        };
+        let set = import
+            .bucket
+            .client
+            .set_quota(&import.bucket.path, QuotaChange::Set(limits))
+            .await;
+        // A key may manage the buckets without being allowed to set their quotas.
+        report(
+            import,
+            "quota",
+            set.map_err(|error| Trouble::Refused(Failure::from(error).line())),
+        )?;
     }
     configuration::wait_for_gateways().await;
     Ok(())

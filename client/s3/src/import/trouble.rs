@@ -11,6 +11,8 @@ pub(super) enum Trouble {
     Changed,
     /// The reason, which concerns nothing else.
     Refused(String),
+    /// A file or a directory is in its way.
+    Blocked(String),
     /// The import cannot continue.
     Fatal(Failure),
 }
@@ -23,6 +25,14 @@ impl From<Error> for Trouble {
         match Failure::from(error) {
             failure if concerns_all || failure.concerns_all() => Self::Fatal(failure),
             _ if code == ErrorCode::PreconditionFailed => Self::Changed,
+            failure
+                if matches!(
+                    code,
+                    ErrorCode::IsDirectory | ErrorCode::NotDirectory | ErrorCode::NotEmpty | ErrorCode::Exists
+                ) =>
+            {
+                Self::Blocked(failure.line())
+            }
             failure => Self::Refused(failure.line()),
         }
     }
@@ -50,7 +60,9 @@ impl Trouble {
                 format!("cannot {what}: it has changed meanwhile"),
                 help,
             ),
-            Self::Refused(why) => Failure::code(ErrorCode::InvalidArgument, format!("cannot {what}: {why}"), help),
+            Self::Refused(why) | Self::Blocked(why) => {
+                Failure::code(ErrorCode::InvalidArgument, format!("cannot {what}: {why}"), help)
+            }
             Self::Fatal(failure) => failure,
         }
     }

@@ -15,6 +15,7 @@ use gabion_protocol::process::wall_ms;
 use hyper::HeaderMap;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::baseline::{Baseline, Field};
 use super::context::Import;
 use super::digests::{Digester, Expected, Verdict};
 use super::plan::{Listed, NULL, can_keep};
@@ -39,6 +40,13 @@ struct Changeable {
     tags: Option<AttributeChange>,
     lock: Lock,
     acl: Acl,
+}
+
+impl Changeable {
+    fn baseline(&self) -> Baseline {
+        let tags = attributes::tags_among(self.tags.as_slice()).unwrap_or_default().1;
+        Baseline::new(&tags, self.acl, self.lock)
+    }
 }
 
 fn original(object: &Object, listed: &Listed) -> Option<Original> {
@@ -117,16 +125,34 @@ async fn expected(import: &Import, original: &Original, headers: &HeaderMap) -> 
     })
 }
 
+fn storage_class(headers: &HeaderMap) -> &str {
+    header(headers, "x-amz-storage-class").unwrap_or("STANDARD")
+}
+
+fn require_online(headers: &HeaderMap) -> Outcome {
+    let is_restored = header(headers, "x-amz-restore").is_some_and(|state| state.contains("\"false\""));
+    let is_archived =
+        matches!(storage_class(headers), "GLACIER" | "DEEP_ARCHIVE") || headers.contains_key("x-amz-archive-status");
+    match is_archived && !is_restored {
+        true => Err(Trouble::Refused(
+            "it is archived; restore it in the source first".to_owned(),
+        )),
+        false => Ok(()),
+    }
+}
+
+/// Fails if the source would not send the bytes of `listed`.
+pub(super) async fn require_readable(import: &Import, object: &Object, listed: &Listed) -> Outcome {
+    match original(object, listed) {
+        Some(original) => require_online(&import.source.read(&original, false).await?.headers),
+        None => Ok(()),
+    }
+}
+
 /// Reports what the copy of a version with these `headers` will lack.
 fn report_losses(import: &Import, object: &Object, original: &Original, headers: &HeaderMap) -> Outcome {
-    let class = header(headers, "x-amz-storage-class").unwrap_or("STANDARD");
-    let is_restored = header(headers, "x-amz-restore").is_some_and(|state| state.contains("\"false\""));
-    if (matches!(class, "GLACIER" | "DEEP_ARCHIVE") || headers.contains_key("x-amz-archive-status")) && !is_restored {
-        return Err(Trouble::Refused(
-            "it is archived; restore it in the source first".to_owned(),
-        ));
-    }
-    if class != "STANDARD" {
+    require_online(headers)?;
+    if storage_class(headers) != "STANDARD" {
         import
             .report
             .remark("they lose their storage class; in Gabion, directories have storage policies");
@@ -210,14 +236,18 @@ pub(super) async fn copy(
         report_losses(import, object, &original, &answer.headers)?;
         let (headers, changes) = (&answer.headers, &mut change.attributes.changes);
         changes.extend(attributes::for_metadata(headers)?);
-        let (changeable, expected) = tokio::try_join!(
+        let (mut changeable, expected) = tokio::try_join!(
             changeable(import, &original, headers, is_newest),
             expected(import, &original, headers)
         )?;
-        let Changeable { tags, mut lock, acl } = changeable;
         // A folder is no version, so it can get only a retention that still lasts.
-        lock.retention
+        changeable
+            .lock
+            .retention
             .take_if(|retention| object.is_directory() && retention.until_ms <= wall_ms());
+        let baseline = changeable.baseline();
+        changes.extend((baseline != Baseline::default()).then(|| baseline.attribute()));
+        let Changeable { tags, lock, acl } = changeable;
         changes.extend(tags.into_iter().chain(lock.changes()));
         changes.extend(
             publication(import, object, acl)
@@ -353,7 +383,69 @@ fn pieces(import: &Arc<Import>, original: &Original) -> BoxStream<'static, Outco
         .boxed()
 }
 
-/// Gives `copy` the tags, the ACL and the lock that `listed` has now, and reads it back if the user has asked for that.
+/// Returns the changes that give `copy` what is `wanted` for the version `id`, and its baseline if that changes too.
+fn follow(
+    import: &Import,
+    object: &Object,
+    id: &str,
+    wanted: &Changeable,
+    copy: &Metadata,
+) -> (Vec<AttributeChange>, Option<Baseline>) {
+    let (theirs, ours, recorded) = (wanted.baseline(), Baseline::present(copy), Baseline::recorded(copy));
+    let (mut changes, mut baseline) = (Vec::new(), recorded.clone());
+    let [retention, stored] =
+        [wanted.lock, Lock::of(copy)].map(|lock| lock.retention.filter(|retention| retention.until_ms > wall_ms()));
+    for field in Field::ALL {
+        let (name, is_old) = (field.name(), versions::info(copy).is_old);
+        if theirs.agrees(&ours, field) {
+            baseline.adopt(&theirs, field);
+            continue;
+        }
+        // Neither the ACL of an old version nor a retention that has ended has any effect.
+        if field == Field::Acl && is_old || field == Field::Retention && retention == stored {
+            continue;
+        }
+        if !ours.agrees(&recorded, field) {
+            let text = format!("the version {id} keeps the {name} that it was given in Gabion");
+            import.report.add(Finding::Omitted, &object.key, &text);
+            continue;
+        }
+        let weakens = match field {
+            Field::Retention => stored.is_some_and(|stored| retention.is_none_or(|new| new.until_ms < stored.until_ms)),
+            Field::LegalHold => !wanted.lock.has_legal_hold,
+            Field::Tags | Field::Acl => false,
+        };
+        if weakens {
+            let consequence = match import.options.delete {
+                true => "so it is lifted or shortened here",
+                false => "and --delete would lift or shorten it here",
+            };
+            let text = format!("the source does not have the {name} of the version {id}, {consequence}");
+            import.report.add(Finding::Gone, &object.key, &text);
+            if !import.options.delete {
+                continue;
+            }
+        }
+        baseline.adopt(&theirs, field);
+        match (field, &wanted.tags) {
+            (Field::Tags, Some(tags)) => changes.push(tags.clone()),
+            (Field::Tags, None) => changes.extend(attributes::unset(TAGS)),
+            (Field::Acl, _) => changes.extend(publication(import, object, wanted.acl).into_iter().flatten()),
+            (Field::Retention, _) => changes.push(
+                VersionChange::Retention {
+                    retention,
+                    bypass_governance: true,
+                }
+                .into(),
+            ),
+            (Field::LegalHold, _) => changes.push(VersionChange::LegalHold(wanted.lock.has_legal_hold).into()),
+        }
+    }
+    (changes, (baseline != recorded).then_some(baseline))
+}
+
+/// Gives `copy` the tags, the ACL and the lock that `listed` has now, unless they were changed in the cluster. Reads it back if the
+/// user has asked for that.
 pub(super) async fn refresh(import: &Import, object: &Object, listed: &Listed, copy: &Metadata) -> Outcome {
     let Some(original) = original(object, listed).filter(|_| !import.options.quick) else {
         import.report.count(|totals| totals.unchanged += 1);
@@ -363,51 +455,11 @@ pub(super) async fn refresh(import: &Import, object: &Object, listed: &Listed, c
         import.source.read(&original, false).await?.headers,
         versions::info(copy),
     );
-    let Changeable { tags, lock, acl } = changeable(import, &original, &headers, !version.is_old).await?;
-    let mut changes = Vec::new();
-    match tags {
-        tags if tags
-            == copy
-                .attribute(TAGS)
-                .filter(|tags| !tags.is_empty())
-                .map(|tags| attributes::set(TAGS, tags)) => {}
-        Some(tags) => changes.push(tags),
-        None => changes.extend(attributes::unset(TAGS)),
-    }
-    if !version.is_old && acl != Acl::claimed_by(copy) {
-        changes.extend(publication(import, object, acl).into_iter().flatten());
-    }
-    let [retention, stored] =
-        [lock, Lock::of(copy)].map(|lock| lock.retention.filter(|retention| retention.until_ms > wall_ms()));
-    let shortens = stored.is_some_and(|stored| retention.is_none_or(|wanted| wanted.until_ms < stored.until_ms));
-    let releases = version.has_legal_hold && !lock.has_legal_hold;
-    let deletes = import.options.delete;
-    if shortens || releases {
-        let consequence = if deletes {
-            "so it is lifted or shortened here"
-        } else {
-            "and --delete would lift or shorten it here"
-        };
-        let text = format!(
-            "the source does not have the lock of the version {}, {consequence}",
-            listed.id
-        );
-        import.report.add(Finding::Gone, &object.key, &text);
-    }
-    if retention != stored && (deletes || !shortens) {
-        changes.push(
-            VersionChange::Retention {
-                retention,
-                bypass_governance: true,
-            }
-            .into(),
-        );
-    }
-    if lock.has_legal_hold != version.has_legal_hold && (deletes || !releases) {
-        changes.push(VersionChange::LegalHold(lock.has_legal_hold).into());
-    }
+    let wanted = changeable(import, &original, &headers, !version.is_old).await?;
+    let (mut changes, baseline) = follow(import, object, &listed.id, &wanted, copy);
     let (names, is_changed) = (object.bucket.names(), !changes.is_empty());
-    if is_changed && import.options.apply {
+    changes.extend(baseline.map(|baseline| baseline.attribute()));
+    if !changes.is_empty() && import.options.apply {
         let change = store::change(Some(Precondition::Inode(copy.entry.ino)), changes);
         match object.is_directory() {
             true => names.update(&object.path, change).await?,

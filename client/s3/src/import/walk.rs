@@ -3,7 +3,7 @@
 //! Both listings are read side by side. Not every store sorts its keys by their bytes, so a key that comes late is looked up by
 //! itself, and a key that seems to be gone is asked for again.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use gabion_client::objects::DIRECTORY_MARKER;
@@ -21,6 +21,7 @@ use super::missed::Difference;
 use super::report::Finding;
 use super::source::listing::VERSIONS_MAX;
 use super::trouble::{Outcome, Trouble};
+use super::unlisted;
 use crate::objects::imported;
 use crate::operations::listing;
 
@@ -44,6 +45,7 @@ pub(super) async fn all_keys(import: &Arc<Import>) -> Outcome {
         import,
         running: JoinSet::new(),
         versions: 0,
+        unseen: unlisted::named_keys(import)?,
     };
     let (mut highest, mut above) = (String::new(), Vec::<(String, bool)>::new());
     let (mut difference, mut page_count) = (Difference::new(), 0);
@@ -57,6 +59,7 @@ pub(super) async fn all_keys(import: &Arc<Import>) -> Outcome {
                 difference.toggle(&key);
             }
             import.report.count(|totals| totals.keys += 1);
+            jobs.unseen.remove(&key);
             let mut copies = None;
             if key > highest {
                 copies = Some(Vec::new());
@@ -76,13 +79,17 @@ pub(super) async fn all_keys(import: &Arc<Import>) -> Outcome {
                 );
                 continue;
             };
+            let is_leaving = history.last().is_some_and(|newest| newest.content.is_none())
+                && copies.as_ref().is_some_and(|copies| !copies.is_empty());
             above.retain(|(other, _)| key.starts_with(other.as_str()));
             match above.iter().position(|(other, _)| key[other.len()..].starts_with('/')) {
-                Some(at) if above[at].1 => {
+                // A key that has been deleted since an earlier run makes room for that file.
+                Some(at) if above[at].1 && !is_leaving => {
                     let why = format!("the key {:?} is a file, so it cannot also be a directory", above[at].0);
                     import.report.add(Finding::Omitted, &key, &why);
                     continue;
                 }
+                Some(at) if above[at].1 => {}
                 // That key must get its delete marker first.
                 Some(at) => {
                     jobs.wait_until(|jobs| jobs.running.is_empty()).await?;
@@ -109,6 +116,16 @@ pub(super) async fn all_keys(import: &Arc<Import>) -> Outcome {
     if page_count > 1 {
         missed_keys(&mut jobs, difference).await?;
     }
+    while let Some(key) = jobs.unseen.pop_first() {
+        jobs.start(1, unlisted::import(Arc::clone(import), key)).await?;
+    }
+    jobs.wait_until(|jobs| jobs.running.is_empty()).await?;
+    let blocked = import.blocked.lock().take().unwrap_or_default();
+    for key in blocked {
+        jobs.start(1, key::import_again(Arc::clone(import), key)).await?;
+    }
+    jobs.wait_until(|jobs| jobs.running.is_empty()).await?;
+    unlisted::report_doubt(import, page_count);
     Ok(())
 }
 
@@ -118,10 +135,6 @@ async fn missed_keys(jobs: &mut Jobs<'_>, mut difference: Difference) -> Outcome
     let (Some(mut first), Some(mut second)) = (import.source.second_listing(), import.source.second_listing()) else {
         return Ok(());
     };
-    if import.source.skips_keys() {
-        let text = "this store can skip keys when it lists versions; all current objects are found, but the history of a deleted one may be missed";
-        import.report.add(Finding::Note, "the bucket", text);
-    }
     while let Some(page) = first.next().await? {
         page.iter().for_each(|(key, _)| difference.toggle(key));
     }
@@ -152,6 +165,8 @@ struct Jobs<'a> {
     running: JoinSet<Result<usize, Failure>>,
     /// The number of versions that they hold in memory.
     versions: usize,
+    /// The keys that the user has named, and that no listing has shown so far.
+    unseen: BTreeSet<String>,
 }
 
 impl Jobs<'_> {
@@ -175,7 +190,8 @@ impl Jobs<'_> {
     async fn check_gone(&mut self, key: String, versions: &[Metadata]) -> Outcome {
         match versions.iter().any(|found| imported::original(found).is_some()) {
             true => {
-                self.start(versions.len(), key::remove_if_gone(Arc::clone(self.import), key))
+                self.unseen.remove(&key);
+                self.start(versions.len(), key::import_if_gone(Arc::clone(self.import), key))
                     .await
             }
             false => Ok(()),

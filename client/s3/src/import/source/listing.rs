@@ -54,6 +54,11 @@ impl Source {
         self.is_versioned && self.product == Product::SeaweedFs
     }
 
+    /// Whether a key can hide the keys below it from all listings.
+    pub(in crate::import) fn hides_keys(&self) -> bool {
+        self.product == Product::Minio
+    }
+
     fn listing_of<'a>(&'a self, prefix: &'a str, page_length: usize) -> Listing<'a> {
         Listing {
             source: self,

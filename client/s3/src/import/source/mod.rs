@@ -6,6 +6,7 @@
 
 pub(super) mod listing;
 pub(super) mod objects;
+mod profile;
 
 use std::error::Error as _;
 use std::sync::atomic::AtomicBool;
@@ -18,13 +19,12 @@ use hyper::header::{RETRY_AFTER, SERVER};
 use hyper::{HeaderMap, Method, Request, StatusCode};
 use parking_lot::Mutex;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use reqsign_aws_v4::{Credential, DefaultCredentialProvider, EMPTY_STRING_SHA256, RequestSigner};
+use reqsign_aws_v4::{Credential, EMPTY_STRING_SHA256, RequestSigner};
 use reqsign_core::{Context, OsEnv, Signer};
-use reqwest::Url;
 
+use self::profile::Profile;
 use super::args::Arguments;
 use super::trouble::{Outcome, Trouble};
-use crate::command::args::DEFAULT_REGION;
 use crate::documents::xml_tree::Element;
 use crate::http::headers::header;
 
@@ -49,7 +49,7 @@ pub(super) struct Source {
     http: reqwest::Client,
     /// The URL of the bucket, without a slash at its end.
     pub(super) url: String,
-    region: String,
+    profile: Profile,
     /// It keeps the credentials until they expire.
     signer: Mutex<Signer<Credential>>,
     patience: Duration,
@@ -96,6 +96,8 @@ impl Product {
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Call<'a> {
     pub(super) is_head: bool,
+    /// Whether `key` is a path beside the buckets.
+    pub(super) is_for_store: bool,
     pub(super) key: &'a str,
     pub(super) query: &'a [(&'a str, &'a str)],
     pub(super) headers: &'a [(&'static str, &'a str)],
@@ -144,14 +146,12 @@ impl Answer {
 impl Source {
     /// Finds the bucket and its region. Fails if it cannot be reached.
     pub(super) async fn connect(options: &Arguments) -> Outcome<Self> {
-        let (http, region) = (
-            http_client(options)?,
-            options.region.as_deref().unwrap_or(DEFAULT_REGION),
-        );
+        let http = http_client(options)?;
+        let profile = Profile::load(&context(&http), options.endpoint.as_ref(), options.region.as_deref()).await?;
         let mut source = Self {
-            url: bucket_url(options.endpoint.as_ref(), &options.source, region),
-            signer: Mutex::new(signer(&http, region)),
-            region: region.to_owned(),
+            url: profile.bucket_url(&options.source),
+            signer: Mutex::new(signer(&http, &profile)),
+            profile,
             http,
             patience: FIRST_PATIENCE,
             is_versioned: false,
@@ -171,8 +171,9 @@ impl Source {
             .or_else(|| answer.error_field("Region"))
             .filter(|_| !answer.status.is_success())
         {
-            source.url = bucket_url(options.endpoint.as_ref(), &options.source, &region);
-            (source.signer, source.region) = (Mutex::new(signer(&source.http, &region)), region);
+            source.profile.region = region;
+            source.url = source.profile.bucket_url(&options.source);
+            source.signer = Mutex::new(signer(&source.http, &source.profile));
             answer = source.send(first).await?;
         }
         let answer = answer.success()?;
@@ -222,7 +223,7 @@ impl Source {
                             help,
                         )));
                     }
-                    *self.signer.lock() = signer(&self.http, &self.region);
+                    *self.signer.lock() = signer(&self.http, &self.profile);
                     (answer.describe(), None)
                 }
                 Ok(answer) => {
@@ -259,7 +260,9 @@ impl Source {
             .iter()
             .map(|(name, value)| format!("{name}={}", utf8_percent_encode(value, IN_QUERY)));
         let (path, query) = (utf8_percent_encode(call.key, IN_PATH), Vec::from_iter(query).join("&"));
-        let url = format!("{}/{path}{}{query}", self.url, if query.is_empty() { "" } else { "?" });
+        let store = self.url.rsplit_once('/').filter(|_| call.is_for_store);
+        let base = store.map_or(self.url.as_str(), |(store, _)| store);
+        let url = format!("{base}/{path}{}{query}", if query.is_empty() { "" } else { "?" });
         let request = Request::builder()
             .method(if call.is_head { Method::HEAD } else { Method::GET })
             .uri(url);
@@ -319,6 +322,32 @@ impl Source {
         }
         Ok(Some(answer.success()?.body).filter(|body| !body.is_empty()))
     }
+
+    /// Returns the quota of `bucket` in bytes. Only MinIO tells it, in its interface for administrators.
+    pub(super) async fn quota(&self, bucket: &str) -> Outcome<Option<u64>> {
+        if self.product != Product::Minio {
+            return Ok(None);
+        }
+        let call = Call {
+            is_for_store: true,
+            key: "minio/admin/v3/get-bucket-quota",
+            query: &[("bucket", bucket)],
+            ..Call::default()
+        };
+        let answer = self.send(call).await?;
+        let document = serde_json::from_slice::<serde_json::Value>(&answer.body).ok();
+        let Some(document) = document.filter(|_| answer.status.is_success()) else {
+            return Err(Trouble::Refused(format!(
+                "{}, so the bucket may have a quota that is not copied; the credentials need admin:GetBucketQuota",
+                answer.describe()
+            )));
+        };
+        // Older releases use the second name.
+        let mut limits = ["size", "quota"]
+            .into_iter()
+            .filter_map(|name| document.get(name)?.as_u64());
+        Ok(limits.find(|bytes| *bytes > 0))
+    }
 }
 
 fn is_about_credentials(code: &str) -> bool {
@@ -333,29 +362,21 @@ fn is_about_credentials(code: &str) -> bool {
     )
 }
 
-fn bucket_url(endpoint: Option<&Url>, bucket: &str, region: &str) -> String {
-    match endpoint {
-        Some(endpoint) => format!("{}/{bucket}", endpoint.as_str().trim_end_matches('/')),
-        // Amazon's certificates do not cover such names.
-        None if bucket.contains('.') || !s3s::path::check_bucket_name(bucket) => {
-            format!("https://s3.{region}.amazonaws.com/{bucket}")
-        }
-        None => format!("https://{bucket}.s3.{region}.amazonaws.com"),
-    }
-}
-
-fn signer(http: &reqwest::Client, region: &str) -> Signer<Credential> {
-    let context = Context::new()
+fn context(http: &reqwest::Client) -> Context {
+    Context::new()
         .with_crypto(reqsign_crypto_rustcrypto::RustCryptoProvider::new())
         .with_env(OsEnv)
         .with_file_read(reqsign_file_read_tokio::TokioFileRead)
         .with_command_execute(reqsign_command_execute_tokio::TokioCommandExecute)
-        .with_http_send(reqsign_http_send_reqwest::ReqwestHttpSend::new(http.clone()));
+        .with_http_send(reqsign_http_send_reqwest::ReqwestHttpSend::new(http.clone()))
+}
+
+fn signer(http: &reqwest::Client, profile: &Profile) -> Signer<Credential> {
     Signer::new(
-        context,
-        DefaultCredentialProvider::new(),
+        context(http),
+        profile.credentials(),
         // Some proxies and stores rewrite this header before they check the signature.
-        RequestSigner::new("s3", region).with_excluded_headers(["accept-encoding"]),
+        RequestSigner::new("s3", &profile.region).with_excluded_headers(["accept-encoding"]),
     )
 }
 

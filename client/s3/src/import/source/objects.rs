@@ -14,6 +14,7 @@ use super::{Answer, Call, Source};
 use crate::access::acl::Acl;
 use crate::documents::xml_tree::Element;
 use crate::http::headers::header;
+use crate::import::plan::NULL;
 use crate::import::trouble::{Outcome, Trouble};
 use crate::objects::part_sizes::PARTS_MAX;
 use crate::settings;
@@ -53,14 +54,39 @@ impl Source {
         }
     }
 
-    /// Whether `key` has a current object. MinIO can still serve one that it does not list.
-    pub(in crate::import) async fn has_object(&self, key: &str) -> Outcome<bool> {
+    /// Whether the source has the version `id` of `key`, or else any version. A delete marker counts. MinIO can still serve a version
+    /// that it does not list. Fails if the answer leaves it open.
+    pub(in crate::import) async fn has_version(&self, key: &str, id: Option<&str>) -> Outcome<bool> {
+        // Other stores answer for a folder that merely has keys below it.
+        if key.ends_with('/') && !self.product.is_exact() {
+            return Ok(false);
+        }
+        let answer = self.head(key, id).await?;
+        let is_marker = self.product.is_exact() && header(&answer.headers, "x-amz-delete-marker") == Some("true");
+        match answer.status {
+            _ if is_marker => Ok(true),
+            StatusCode::NOT_FOUND => Ok(false),
+            _ => answer.success().map(|_| true),
+        }
+    }
+
+    /// Whether the version `id` is the current object of `key`.
+    pub(in crate::import) async fn is_current(&self, key: &str, id: &str) -> Outcome<bool> {
+        match self.head(key, None).await? {
+            answer if answer.status == StatusCode::NOT_FOUND => Ok(false),
+            answer => Ok(header(&answer.success()?.headers, "x-amz-version-id").unwrap_or(NULL) == id),
+        }
+    }
+
+    async fn head(&self, key: &str, id: Option<&str>) -> Outcome<Answer> {
+        let version = id.filter(|_| self.is_versioned).map(|id| ("versionId", id));
         let call = Call {
             is_head: true,
             key,
+            query: version.as_slice(),
             ..Call::default()
         };
-        Ok(!key.ends_with('/') && self.send(call).await?.status.is_success())
+        self.send(call).await
     }
 
     /// Returns the headers of `original`, and its bytes if they are wanted.
