@@ -35,6 +35,8 @@ class WriteOptions:
     if_version: str | None
     parents: bool
     replicas: int | None
+    source_mode: int | None = None
+    """The mode of the file that this one is a copy of."""
 
     def __post_init__(self) -> None:
         self.overwrite, self.parents = bool(self.overwrite), bool(self.parents)

@@ -60,7 +60,8 @@ impl Settings {
         if let Some(id) = given.cluster {
             builder = builder.cluster(id.parse().map_err(|why| PyValueError::new_err(format!("{why}")))?);
         }
-        builder.config().map(Self).map_err(|error| exception(py, &error, None))
+        let config = builder.config().map_err(|error| exception(py, &error, None))?;
+        Ok(Self(config.with_process_umask()))
     }
 
     /// Returns the masters, the key file, the wait, the TLS setting, the memory limit, and the cluster if the key is a guest there.

@@ -26,6 +26,8 @@ pub(crate) struct Options {
     if_version: Option<String>,
     parents: bool,
     replicas: Option<u8>,
+    /// The mode of the file that the new one is a copy of.
+    source_mode: Option<u32>,
 }
 
 impl Options {
@@ -44,8 +46,11 @@ impl Options {
 }
 
 pub(crate) fn create(client: Client, path: FsPath, options: &Options) -> PyResult<Call> {
-    let (options, change) = (options.file(), options.change()?);
+    let (source_mode, mut options, change) = (options.source_mode, options.file(), options.change()?);
     Call::start(async move {
+        if let Some(mode) = source_mode {
+            options.mode = client.mode_for_copy(mode).await?;
+        }
         let is_conditional = !options.replace || change.precondition.is_some();
         let (file, destination) = tokio::join!(
             Box::pin(Draft::create(&client, &path, options)),

@@ -12,7 +12,9 @@ import pickle
 import random
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 
+import fsspec
 import lz4.frame
 import pytest
 import zstandard
@@ -95,6 +97,94 @@ def test_garbage_collection_during_an_exception_discards(fs, path, losses, opene
         except KeyError:
             del file
     assert fs.read_text(path) == "good"
+
+
+def catch(job, *arguments):
+    with contextlib.suppress(MemoryError):
+        job(*arguments)
+
+
+def in_pool(job, *arguments):
+    with ThreadPoolExecutor(1) as pool:
+        assert pool.submit(job, *arguments).exception()
+
+
+def in_task(job, *arguments):
+    async def task():
+        job(*arguments)
+
+    async def main():
+        await asyncio.gather(task(), return_exceptions=True)
+
+    asyncio.run(main())
+
+
+def fail_halfway(file):
+    write_half(file)
+    raise MemoryError
+
+
+@each_opener
+@pytest.mark.parametrize("run", [catch, in_pool, in_task])
+def test_a_caught_exception_discards_an_unclosed_file(fs, path, opener, run):
+    with pytest.warns(gabionfs.DiscardedFileWarning):
+        run(lambda: fail_halfway(opener(fs, path)))
+        gc.collect()
+    assert fs.read_text(path) == "good"
+    assert not gabionfs._exit.program()._losses
+
+
+@pytest.mark.parametrize("run", [catch, in_pool])
+def test_a_file_that_was_handed_to_a_failed_job_is_discarded(fs, path, run, monkeypatch):
+    monkeypatch.setattr(gabionfs._exit.program(), "_losses", {})
+
+    def hand_over():
+        file = fs.open(path, "wb")
+        if run is in_pool:
+            return in_pool(fail_halfway, file)
+        with contextlib.suppress(MemoryError):
+            fail_halfway(file)
+
+    with pytest.warns(gabionfs.DiscardedFileWarning):
+        hand_over()
+        gc.collect()
+    assert fs.read_text(path) == "good"
+
+
+def test_endless_recursion_discards_an_unclosed_file(fs, path, monkeypatch):
+    monkeypatch.setattr(gabionfs._exit.program(), "_losses", {})
+
+    def descend(file):
+        descend(file)
+
+    with pytest.warns(gabionfs.DiscardedFileWarning), contextlib.suppress(RecursionError):
+        descend(fs.open(path, "wb"))
+    assert fs.read_text(path) == "good"
+
+
+def test_a_writer_that_continues_after_an_exception_publishes(fs, path):
+    file = fs.open(path, "w")
+    for divisor in [1, 0, 1]:
+        with contextlib.suppress(ZeroDivisionError):
+            file.write(str(1 // divisor))
+    catch(fail_halfway, io.BytesIO())
+    del file
+    assert fs.read_text(path) == "11"
+
+
+def test_only_a_file_outside_a_block_needs_a_trace_function(fs, path):
+    def trace_function():
+        return sys.gettrace()
+
+    before = trace_function()
+    with fs.open(path, "w"):
+        assert trace_function() is before
+    with fsspec.open(f"gabion://{path}", "w"):
+        assert trace_function() is before
+    file = fs.open(path, "w")
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(file.close).result()
+    assert trace_function() is before
 
 
 def test_an_asyncio_file_is_collected_by_the_same_rules(fs, path):

@@ -59,7 +59,7 @@ def outlive(file):
 
 def main():
     files = start_several("local")
-    1 / 0
+    ENDING
 
 for worker in threading.Thread, multiprocessing.get_context("fork").Process:
     (running := worker(target=die, args=[worker.__name__])).start()
@@ -73,17 +73,15 @@ atexit.register((stack := contextlib.ExitStack()).close)
 stack.enter_context(start("stack"))
 files = [*start_several("global"), start("binary.gz", lambda file: gzip.open(file, "wb")), start("log", mode="ab"), start("edit", mode="r+b")]
 os.survivors = start_several("kept")
-try:
-    main()
-except Exception:
-    """
-ENDINGS = {"pass": 0, "sys.exit(0)": 0, "raise": 1, "sys.exit(1)": 1, "sys.exit('no')": 1, "raise SystemExit(3)": 3}
+main()
+"""
+ENDINGS = {"pass": 0, "sys.exit(0)": 0, "1 / 0": 1, "sys.exit(1)": 1, "sys.exit('no')": 1, "raise SystemExit(3)": 3}
 
 
 @pytest.mark.parametrize("ending, status", ENDINGS.items())
 def test_the_end_of_a_program_decides_about_its_unclosed_files(fs, root, run_job, ending, status):
     fs.write_text(f"{root}/edit", "old")
-    stored, errors = run_job(UNCLOSED + ending, status)
+    stored, errors = run_job(UNCLOSED.replace("ENDING", ending), status)
     names = ["other thread", "last words", "log"]
     if status == 0:
         names += ["atexit", "stack", "edit", "binary.gz", *several("local", "global", "kept")]
@@ -158,6 +156,7 @@ LOSSES = {
     "weakref.finalize": TAKEN + "weakref.finalize(os, lambda: file.close())",
     "finaliser": TAKEN + "type('Owner', (), {'__del__': lambda self: file.commit()})()",
     **{f"except {name}": CAUGHT.format(name) for name in ["StopIteration", "KeyboardInterrupt", "EOFError"]},
+    "caught by the writer": "try: file = start('f'); 1 / 0\nexcept Exception: pass",
     "cancellation": "import asyncio\n" + PASSED_ON.format("asyncio.CancelledError"),
     "generator with a block": GENERATOR.format("with file: yield"),
     "generator with finally": GENERATOR.format("try: yield\n finally: file.close()"),
@@ -192,7 +191,11 @@ def test_an_error_that_a_handler_has_caught_does_not_fail_the_program(run_job, c
     run_job(TAKEN + "\ndef __del__(*_):\n with contextlib.suppress(OSError): file.commit()\n" + call, 0)
 
 
+FAILING = "from concurrent import futures\ndef save():\n files = start_several('f')\n raise KeyError\n"
 SURVIVED = {
+    "function": FAILING + "with contextlib.suppress(KeyError): save()",
+    "threads": FAILING + "with futures.ThreadPoolExecutor(1) as pool: assert pool.submit(save).exception()",
+    "processes": FAILING + "with multiprocessing.get_context('fork').Pool(1) as pool: pool.apply_async(save).wait()",
     "finally": PASSED_ON.format("KeyError"),
     "raise": PASSED_ON.format("KeyError").replace("finally: file.close()", "except KeyError: file.close(); raise"),
     "block": "with contextlib.suppress(KeyError), start('f', io.BufferedWriter): raise KeyError",

@@ -80,11 +80,40 @@ def test_trees_are_moved_and_removed_in_one_step(spec, fs, root):
     assert [entry.path for entry in fs.trash() if entry.path.startswith(root)] == [f"{root}/new/c/x"]
 
 
+@pytest.mark.parametrize("target", ["new", "new/", "b", "b/"])
+@pytest.mark.parametrize("source", ["a", "a/", "a/*", "a/**", "a/**/*.csv", "a/*/x.csv", "a/1*", "a/top"])
+def test_mv_puts_files_where_cp_does(spec, root, source, target):
+    found = []
+    for top, call in (f"{root}/cp", spec.cp), (f"{root}/mv", spec.mv):
+        spec.pipe({f"{top}/{name}": name.encode() for name in ["a/top", "a/1/x.csv", "a/2/y.csv", "b/1/kept"]})
+        call(f"{top}/{source}", f"{top}/{target}", recursive=True)
+        if call == spec.cp:
+            spec.rm(f"{top}/{source}", recursive=True)
+        found.append({path.removeprefix(top): data for path, data in spec.cat(spec.find(top)).items()})
+    assert found[0] == found[1]
+
+
+@pytest.mark.parametrize("options", [{}, {"replicas": 2}])
+def test_private_files_and_directories_stay_private(spec, fs, root, tmp_path, options):
+    modes = {"": 0o700, "sub": 0o750, "sub/empty": 0o700, "sub/file": 0o600}
+    (tmp_path / "tree/sub/empty").mkdir(parents=True)
+    (tmp_path / "tree/sub/file").touch()
+    for name, mode in modes.items():
+        (tmp_path / "tree" / name).chmod(mode)
+    spec.put(str(tmp_path / "tree"), f"{root}/put", recursive=True, **options)
+    spec.cp(f"{root}/put", f"{root}/copy", recursive=True)
+    spec.get(f"{root}/copy", str(tmp_path / "got"), recursive=True)
+    assert {name: fs.stat(f"{root}/put/{name}").st_mode & 0o777 for name in modes} == modes
+    assert {name: (tmp_path / "got" / name).stat().st_mode & 0o777 for name in modes} == modes
+
+
 def test_wildcards_never_cost_another_file(spec, root):
     spec.pipe({f"{root}/{name}": b"" for name in ["a/f1", "a/f[1]", "b/f1"]})
     spec.rm(f"{root}/a/f[1]")
     with pytest.raises(ValueError, match="destination of its own"):
-        spec.mv(f"{root}/*/f1", f"{root}/c")
+        spec.mv([f"{root}/a/f1", f"{root}/b/f1"], f"{root}/c")
+    with pytest.raises(ValueError, match="has not been moved"):
+        spec.mv([f"{root}/a/f1", f"{root}/b/f1"], [f"{root}/b/f1", f"{root}/c/f1"])
     spec.mv(f"{root}/a/*", f"{root}/c")
     assert spec.find(root) == [f"{root}/b/f1", f"{root}/c/f1"]
 

@@ -72,6 +72,17 @@ def test_duckdb_exports_a_database_whose_files_it_never_closes(spec, root):
             assert db.sql("FROM t").fetchall() == [(7,)]
 
 
+@pytest.mark.parametrize("kind", ["parquet", "csv"])
+def test_a_failed_duckdb_export_keeps_the_previous_file(fs, spec, root, kind):
+    fs.write_bytes(f"{root}/f", b"previous")
+    rows = "SELECT CASE WHEN i < 150000 THEN i ELSE error('bad row') END FROM range(160000) t(i)"
+    with duckdb.connect(config={"autoinstall_known_extensions": False, "threads": 1}) as db:
+        db.register_filesystem(spec)
+        with pytest.raises(duckdb.Error, match="bad row"):
+            db.sql(f"COPY ({rows}) TO 'gabion://{root}/f' (FORMAT {kind})")
+    assert fs.listdir(root) == ["f"] and fs.read_bytes(f"{root}/f") == b"previous"
+
+
 def test_pyarrow_notices_a_full_quota_although_it_ignores_close(fs, spec, root):
     fs.set_quota(root, max_size=10)
     with pytest.raises(OSError, match="quota"):

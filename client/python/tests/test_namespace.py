@@ -4,6 +4,8 @@ import errno
 import os
 import pickle
 import shutil
+import subprocess
+import sys
 from pathlib import PurePosixPath
 
 import pytest
@@ -125,3 +127,9 @@ def test_both_clients_and_the_reference_have_every_method():
     with open(os.path.dirname(__file__) + "/../../../docs/reference/python.md", encoding="utf-8") as page:
         text = page.read()
     assert [name for name in methods(gabionfs.Client) if f"`{name}(" not in text] == []
+
+
+def test_new_entries_obey_the_umask(fs, root):
+    script = f"import gabionfs; gabionfs.connect().write_text('{root}/d/f', '', parents=True)"
+    subprocess.run([sys.executable, "-c", script], check=True, umask=0o077)
+    assert [fs.stat(f"{root}/{name}").st_mode & 0o777 for name in ("d", "d/f")] == [0o700, 0o600]

@@ -33,6 +33,8 @@ def watch(file: object, output: Output) -> object:
 
     if (processes := sys.modules.get("multiprocessing.process")) and processes.parent_process():
         _watch_worker_exit()
+    if not (output.is_log or output.needs_commit):
+        output.guard.witness.start()
     # The interpreter may clear this module before it frees the file.
     files = _files
     files[output] = weakref.ref(file)

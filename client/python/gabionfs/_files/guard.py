@@ -2,6 +2,7 @@
 
 import dis
 import errno
+import functools
 import inspect
 import itertools
 import os
@@ -14,6 +15,7 @@ from typing import Any
 
 from .._errors import build
 from .._exit import Stage, is_main_thread, is_successful_exit, program
+from .witness import Witness, package
 
 _POP_EXCEPT = dis.opmap["POP_EXCEPT"]
 _RESUMABLE = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
@@ -53,13 +55,9 @@ def _callers() -> Iterator[FrameType]:
         frame = frame.f_back
 
 
-def _package(frame: FrameType) -> str:
-    return str(frame.f_globals.get("__name__")).partition(".")[0]
-
-
 def is_program_calling() -> bool:
     """Return whether any code of the program awaits the result. None does after `atexit.register(file.close)`."""
-    return any(_package(frame) not in _NOT_THE_PROGRAM for frame in _callers())
+    return any(package(frame) not in _NOT_THE_PROGRAM for frame in _callers())
 
 
 def _is_dying() -> bool:
@@ -90,7 +88,7 @@ def is_fsspec_dropping_archive() -> bool:
 def is_fsspec_ending_failed_block() -> bool:
     """Return whether fsspec itself has made the current call, at the end of a `with` block that has failed."""
     for frame in _callers():
-        if _package(frame) not in ("fsspec", "gabionfs"):
+        if package(frame) not in ("fsspec", "gabionfs"):
             break
         if frame.f_code.co_name == "__exit__":
             return any(isinstance(argument, BaseException) for argument in _exit_arguments(frame))
@@ -126,6 +124,13 @@ def is_finalising_stream() -> bool:
         frame.f_code.co_name == "close"
         and inspect.getattr_static(frame.f_locals.get("self"), "_finalizing", None) is True
         for frame in _callers()
+    )
+
+
+def is_stream_writing() -> bool:
+    """Return whether another stream has made the current call. A native finaliser may be flushing that stream."""
+    return any(
+        frame.f_code.co_name in ("write", "flush", "close") and package(frame) != "gabionfs" for frame in _callers()
     )
 
 
@@ -181,6 +186,11 @@ def _may_swallow(handler: FrameType) -> bool:
     return False
 
 
+def _is_new_failure(earlier: tuple[object, ...], error: BaseException) -> bool:
+    is_normal = isinstance(error, StopIteration | StopAsyncIteration) or is_successful_exit(error)
+    return not is_normal and _mark(error) not in earlier
+
+
 class Guard:
     """Knows whether the data of a writable file can be trusted to be complete."""
 
@@ -190,6 +200,7 @@ class Guard:
         self._pid = os.getpid()
         # Earlier exceptions do not count, so that a handler can save a last checkpoint.
         self._earlier = (None, _mark(sys.exception()), _uncaught()[0])
+        self.witness = Witness(functools.partial(_is_new_failure, self._earlier))
         self._program = program()
         self._was_running = self._program.stage() is Stage.RUNNING
         self._began_in_finaliser = sys.is_finalizing() or _is_finalising()
@@ -223,7 +234,8 @@ class Guard:
         """Return whether an exception may be the reason why the file was never closed."""
         if isinstance(propagating, StopIteration | StopAsyncIteration):
             propagating = None
-        return self.is_unwinding() or any(mark not in self._earlier for mark in (_mark(propagating), _uncaught()[0]))
+        is_new = any(mark not in self._earlier for mark in (_mark(propagating), _uncaught()[0]))
+        return is_new or self.is_unwinding() or self.witness.has_seen_exception()
 
     def check_process(self) -> None:
         if self.is_inherited():

@@ -22,6 +22,7 @@ from .guard import (
     is_finalising_stream,
     is_fsspec_closing,
     is_program_calling,
+    is_stream_writing,
 )
 
 _log = logging.getLogger("gabionfs")
@@ -123,6 +124,21 @@ class Output:
     def _end_change(self) -> None:
         self.guard.has_failed = False
 
+    def note_write(self) -> None:
+        """Note that the program writes. A wrapper that flushes after an exception is no sign that it has recovered."""
+        guard = self.guard
+        if guard.witness.is_active:
+            guard.witness.follow()
+            if guard.witness.is_alarmed and not (
+                self.is_forgotten or is_stream_writing() or guard.is_collected() or guard.is_unwinding()
+            ):
+                guard.witness.note_progress()
+
+    def enter_block(self) -> None:
+        """Note that a `with` block will report the writer's exceptions."""
+        self.may_be_cut_off = True
+        self.guard.witness.stop()
+
     def try_write(self, data: bytes | memoryview) -> bool:
         """Write without the cost of a coroutine, if possible."""
         self._begin_change()
@@ -210,6 +226,7 @@ class Output:
 
     async def discard(self) -> None:
         had_ended, self.has_ended, self.is_closed = self.has_ended, True, True
+        self.guard.witness.stop()
         if not (had_ended or self.guard.is_inherited()):
             await self._release()
 
@@ -263,6 +280,7 @@ class Output:
         if self.has_ended or self._is_complete:
             return
         is_intact = not (self.guard.has_failed or self.guard.is_inherited())
+        is_in_doubt = cause is None and self.is_forgotten and self.guard.witness.is_in_doubt()
         if self.is_log and is_intact:
             self._was_abandoned = self._drop_unfinished()
             await self.commit()
@@ -270,7 +288,7 @@ class Output:
             self._was_abandoned = self._has_unsaved_data()
             await self.discard()
         if warning and is_intact and self._was_abandoned:
-            if hides_loss(cause):
+            if is_in_doubt or hides_loss(cause):
                 self._note_loss(warning)
             self.guard.warn(warning)
 

@@ -84,6 +84,8 @@ class WritableFile(_Base):
     def _write(self, data: bytes | memoryview) -> int:
         with self._own_lock():
             self._cached = _NOTHING_CACHED
+            if not self._is_wrapper_collected:
+                self._output.note_write()
             if not self._output.try_write(data):
                 self._change(self._output.write(data))
             if self._flushes_each_write:
@@ -177,7 +179,7 @@ class WritableFile(_Base):
             self._end(self._output.close)
 
     def __enter__(self) -> Self:
-        self._output.may_be_cut_off = True
+        self._output.enter_block()
         return super().__enter__()
 
     def __exit__(self, kind: object, error: object, traceback: object) -> None:
@@ -225,6 +227,7 @@ class AsyncWritableFile:
     async def write(self, data: Buffer, /) -> int:
         with byte_view(data) as view:
             self._check()
+            self._output.note_write()
             self._is_writing = True
             try:
                 await self._output.write(view)
@@ -254,7 +257,7 @@ class AsyncWritableFile:
         await self._output.close()
 
     async def __aenter__(self) -> Self:
-        self._output.may_be_cut_off = True
+        self._output.enter_block()
         return self
 
     async def __aexit__(self, kind: object, error: object, traceback: object) -> None:

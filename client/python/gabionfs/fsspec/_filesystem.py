@@ -17,7 +17,6 @@ from fsspec.asyn import AsyncFileSystem, get_loop
 from fsspec.callbacks import DEFAULT_CALLBACK, Callback
 from fsspec.compression import compr
 from fsspec.core import get_compression, open_files
-from fsspec.implementations.local import make_path_posix
 from fsspec.utils import isfilelike, stringify_path
 
 from .. import AsyncWritableFile, Client, Entry, Error, Progress
@@ -28,6 +27,8 @@ from .._files.guard import cached_files, hides_loss, is_fsspec_ending_failed_blo
 from .._files.opening import Mode, open_binary, open_text, start_upload
 from .._waiting import IN_LOOP
 from ._blocking import blocking, end_with_call
+from ._copying import Copy, local_mode
+from ._moving import move, rename
 from ._omission import OMITTED, Mapper, walk_options
 from ._options import IGNORED, require_one_of, take
 from ._patterns import candidates
@@ -272,24 +273,6 @@ class GabionFileSystem(AsyncFileSystem, metaclass=_Instances):  # type: ignore[m
             raise FileNotFoundError(path)
         return sorted(found)
 
-    async def _pair_up(
-        self, source: Any, target: Any, recursive: bool, maxdepth: int | None, *, is_download: bool
-    ) -> tuple[Any, Any]:
-        """List the sources and targets of a copy if `source` only looks like a pattern. fsspec would misplace them."""
-        if not (isinstance(source, str | os.PathLike) and isinstance(target, str | os.PathLike)):
-            return source, target
-        top = self._strip_protocol(source)
-        if not (has_magic(top) and await self._is_literal(top)):
-            return source, target
-        base = make_path_posix(target) if is_download else self._strip_protocol(target)
-        is_directory = os.path.isdir(base) if is_download else await self._isdir(base)
-        if (is_directory or os.fspath(target).endswith("/")) and not os.fspath(source).endswith("/"):
-            base = posixpath.join(base, posixpath.basename(top))
-        paths = await self._expand_path(top, recursive, maxdepth)
-        if not recursive or maxdepth is not None:
-            paths = [path for path in paths if not await self._isdir(path)]
-        return paths, [base + path.removeprefix(top) for path in paths]
-
     async def _copy(
         self,
         path1: Any,
@@ -299,7 +282,7 @@ class GabionFileSystem(AsyncFileSystem, metaclass=_Instances):  # type: ignore[m
         maxdepth: int | None = None,
         **kwargs: Any,
     ) -> None:
-        pair = await self._pair_up(path1, path2, recursive, maxdepth, is_download=False)
+        pair = await Copy(self).prepare(path1, path2, recursive, maxdepth)
         await super()._copy(*pair, recursive, on_error, maxdepth, **kwargs)
 
     async def _get(
@@ -311,8 +294,12 @@ class GabionFileSystem(AsyncFileSystem, metaclass=_Instances):  # type: ignore[m
         maxdepth: int | None = None,
         **kwargs: Any,
     ) -> Any:
-        pair = await self._pair_up(rpath, lpath, recursive, maxdepth, is_download=True)
+        pair = await Copy(self, is_download=True).prepare(rpath, lpath, recursive, maxdepth)
         return await super()._get(*pair, recursive, callback, maxdepth, **kwargs)
+
+    async def _put(self, lpath: Any, rpath: Any, recursive: bool = False, *args: Any, **kwargs: Any) -> Any:
+        pair = await Copy(self, is_upload=True).prepare(lpath, rpath, recursive, kwargs.get("maxdepth"))
+        return await super()._put(*pair, recursive, *args, **kwargs)
 
     async def _matches(self, patterns: str | list[str]) -> list[str]:
         """Expand wildcards, and leave out whatever is below another match."""
@@ -345,16 +332,7 @@ class GabionFileSystem(AsyncFileSystem, metaclass=_Instances):  # type: ignore[m
 
     async def _mv_file(self, path1: str, path2: str) -> None:
         take("mv", self._with_defaults({}, _CONDITIONS))
-        await self._replace(path1, path2)
-
-    async def _replace(self, path1: str, path2: str) -> None:
-        source, target = self._strip_protocol([path1, path2])
-        try:
-            await self._aio.replace(source, target)
-        except FileNotFoundError:
-            await self._aio.lstat(source)
-            await self._makedirs(self._parent(target), exist_ok=True)
-            await self._aio.replace(source, target)
+        await rename(self._aio, *self._strip_protocol([path1, path2]))
 
     async def _mv(
         self, path1: Any, path2: Any, recursive: bool = False, maxdepth: int | None = None, **kwargs: Any
@@ -362,24 +340,12 @@ class GabionFileSystem(AsyncFileSystem, metaclass=_Instances):  # type: ignore[m
         take("mv", self._with_defaults(kwargs, _CONDITIONS))
         if maxdepth is not None:
             raise ValueError("mv renames whole trees, so it takes no maxdepth")
-        source, target = self._strip_protocol([path1, path2])
-        if source == target:
-            return
-        if isinstance(target, list):
-            sources, targets = source, target
-        else:
-            sources, targets = await self._matches(path1), [target]
-            if sources != [source] or stringify_path(path2).endswith("/") or await self._isdir(target):
-                targets = [posixpath.join(target, posixpath.basename(path)) for path in sources]
-        if len(set(targets)) != len(sources):
-            raise ValueError(f"cannot move {path1} to {path2}: each source needs a destination of its own")
-        for pair in zip(sources, targets, strict=True):
-            await self._replace(*pair)
+        await move(self, path1, path2, recursive)
 
     async def _cp_file(self, path1: str, path2: str, **kwargs: Any) -> None:
         take("cp", self._with_defaults(kwargs, _CONDITIONS))
         if await self._isdir(path1):
-            await self._makedirs(path2, exist_ok=True)
+            await Copy(self).create_directory(path1, self._strip_protocol(path2))
         else:
             await self._aio.copyfile(*self._strip_protocol([path1, path2]), parents=True)
 
@@ -472,7 +438,9 @@ class GabionFileSystem(AsyncFileSystem, metaclass=_Instances):  # type: ignore[m
             async with await self._create(path, parsed) as file:
                 await file.write(value)
         else:
-            await self._aio.write_bytes(self._strip_protocol(path), value, **asdict(parsed.options))
+            options = asdict(parsed.options)
+            del options["source_mode"]
+            await self._aio.write_bytes(self._strip_protocol(path), value, **options)
 
     _blocking_put = blocking("_put")
 
@@ -504,8 +472,9 @@ class GabionFileSystem(AsyncFileSystem, metaclass=_Instances):  # type: ignore[m
         parsed = self._upload_mode("put", mode, kwargs)
         path, options = self._strip_protocol(rpath), parsed.options
         if os.path.isdir(lpath):
-            await self._makedirs(path, exist_ok=True)
+            await Copy(self, is_upload=True).create_directory(lpath, path)
         elif parsed.needs_commit or (options.if_version, options.replicas) != (None, None):
+            options.source_mode = local_mode(lpath)
             with open(lpath, "rb") as source:
                 callback.set_size(os.path.getsize(lpath))
                 async with await self._create(path, parsed) as file:
@@ -526,7 +495,7 @@ class GabionFileSystem(AsyncFileSystem, metaclass=_Instances):  # type: ignore[m
                 await asyncio.to_thread(outfile.write, block)
                 callback.relative_update(len(block))
         elif await self._isdir(path):
-            os.makedirs(lpath, exist_ok=True)
+            await Copy(self, is_download=True).create_directory(path, lpath)
         else:
             os.makedirs(os.path.dirname(os.path.abspath(lpath)), exist_ok=True)
             await self._aio.download(path, lpath, progress=_reporter(callback), **options)
