@@ -128,6 +128,12 @@ fn only_one_machine_wins_a_rename_from_outside_the_pid_namespace_of_its_mount() 
         mounts.iter().all(Mount::is_mounted).then_some(())
     });
     compare_mounts_at_once(&mounts, scaled(40, 2000), "claims");
+    // Lookups that only resemble those of a rename must succeed, whether the kernel knows the new name or not.
+    let script = r#"for target in old new; do
+        echo old > old; echo $target > draft; stat old draft; mv $OTHER/draft $OTHER/$target; [ $(cat $target) = $target ]
+    done
+    mkdir -p a/b; ls a/b; mv $OTHER/a/b $OTHER/a/c; mv $OTHER/a $OTHER/d; ls d/c"#;
+    mounts[0].shell(script).env("OTHER", mounts[1].path()).run().ok();
 }
 
 #[test]

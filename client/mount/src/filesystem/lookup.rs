@@ -23,7 +23,9 @@ impl Filesystem {
         if let Some(found) = result.as_ref().ok().filter(|_| !place.is_in_snapshot()) {
             self.context.cache.looked_up(directory, name, found);
             let other_name = self.calls.lock().other_name(&id, &place, found.node, arrived);
-            let has_moved = match other_name {
+            // An unknown caller's path can lead through several moved directories, and the kernel retries only once.
+            let may_refuse = caller.thread.is_some() || !found.metadata.entry.is_directory();
+            let has_moved = match other_name.filter(|_| may_refuse) {
                 Some(other_name) => Box::pin(self.has_left(found, &other_name)).await,
                 None => false,
             };
