@@ -322,7 +322,7 @@ pub(crate) struct Mkdir {
     /// Create missing parent directories, and do not fail if a directory already exists
     #[arg(short, long)]
     pub(crate) parents: bool,
-    /// Permission bits, in octal [default: what your umask or a default ACL allows]
+    /// Permission bits, in octal; without this option, your umask or a default ACL applies too [default: 755]
     #[arg(short, long, value_name = "OCTAL", value_parser = octal)]
     pub(crate) mode: Option<u32>,
 }

@@ -854,6 +854,8 @@ impl State {
                     more: false,
                 }))
             }
+            // A resumable download asks for the generation of its file, and gets by without it.
+            Query::Metadata(_) => Err(WireError::new(ErrorCode::Protocol, "these masters report no metadata")),
             // A client asks for it whenever a request for chunks has timed out, and gets by without it.
             Query::Status => Err(WireError::new(ErrorCode::Protocol, "these masters report no status")),
             other => panic!("not expected: {other:?}"),

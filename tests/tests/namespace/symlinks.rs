@@ -433,9 +433,9 @@ fn what_is_told_of_files_is_kept_or_its_loss_is_told() {
     }
     // And back, also by sync, whatever the umask, and when only that differs.
     let back = shell.0.scratch("back");
-    let as_was = |root: &Path| {
+    let has_modes = |root: &Path, of_file: u32| {
         let (file, directory) = (root.join("d/f").metadata().unwrap(), root.join("d").metadata().unwrap());
-        assert_eq!((file.mode() & 0o7777, directory.mode() & 0o7777), (0o640, 0o750));
+        assert_eq!((file.mode() & 0o7777, directory.mode() & 0o7777), (of_file, 0o750));
         let link = root.join("d/l").symlink_metadata().unwrap();
         for found in [file, directory, link] {
             assert_eq!((found.mtime(), found.mtime_nsec()), (1_000_000_000, 123_456_789));
@@ -452,7 +452,7 @@ fn what_is_told_of_files_is_kept_or_its_loss_is_told() {
         .arg(&back)
         .run()
         .ok();
-    as_was(&back);
+    has_modes(&back, 0o640);
     set_mode(&back.join("d/f"), 0o600);
     set_mode(&back.join("d"), 0o700);
     shell
@@ -462,7 +462,7 @@ fn what_is_told_of_files_is_kept_or_its_loss_is_told() {
         .arg(&back)
         .run()
         .ok();
-    as_was(&back);
+    has_modes(&back, 0o640);
     shell.run(&["chmod", "-R", "711", "/t/d"]).ok();
     shell
         .0
@@ -486,7 +486,8 @@ fn what_is_told_of_files_is_kept_or_its_loss_is_told() {
         .arg(&lossy)
         .run();
     fetched.fails(8, &["warning", "d/f", "who-is-that", "nobody-knows"]);
-    as_was(&lossy);
+    // The file's group is another one, which must not be able to read it.
+    has_modes(&lossy, 0o600);
     // Without the option, nobody asked.
     let plain = shell.0.scratch("plain");
     shell.0.gabion().args(["download", "-r", "/t"]).arg(&plain).run().ok();

@@ -7,7 +7,7 @@ use gabion_client::procedures::parts::Targets;
 use gabion_client::terminal::{Failure, Output, Tally, or_dash, text};
 use gabion_client::{DirOptions, Removed, Trashed, Walk};
 use gabion_protocol::messages::master::{AttributeFilter, Attributes, Entry, EntryKind, FileVersion};
-use gabion_protocol::permissions::NewMode;
+use gabion_protocol::permissions::{NewEntry, NewMode, USUAL_UMASK};
 use gabion_protocol::{ErrorCode, FsPath, Ino};
 use serde::Serialize;
 
@@ -20,10 +20,10 @@ use crate::records::{self, EntryRecord};
 
 pub(crate) async fn make_directories(context: &Context, mkdir: Mkdir) -> Result<(), Failure> {
     let mut tally = Tally::default();
-    let mut options = DirOptions::default().parents(mkdir.parents);
-    if let Some(mode) = mkdir.mode {
-        options.mode = context.client.mode_number(NewMode::chosen(mode)).await?;
-    }
+    let usual = NewMode::create(NewEntry::Directory, context.config.umask | USUAL_UMASK);
+    let asked = mkdir.mode.map_or(usual, NewMode::chosen);
+    let mode = context.client.mode_number(asked).await?;
+    let options = DirOptions::default().parents(mkdir.parents).mode(mode);
     each(&mkdir.paths, &mut tally, async |path| {
         let made = context.client.create_dir_with(path, options).await;
         made.map(drop).map_err(|error| {

@@ -56,3 +56,36 @@ pub(super) fn settle(pairs: &mut [Pair], direction: Direction) {
         pair.verdict = Ok(Some((Difference::Content, why.to_owned())));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::local::user_names::UserNames;
+    use crate::procedures::tree::list_details::local_node;
+    use crate::procedures::tree::metadata::Namespaces;
+
+    #[test]
+    fn only_the_cluster_limits_the_names_of_a_file() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let (found, people) = (file.path().metadata().unwrap(), UserNames::default());
+        let mut node = local_node(file.path(), &found, (&people, Namespaces::User), &mut Vec::new()).unwrap();
+        node.details.as_mut().unwrap().has_other_names = true;
+        for (direction, expected) in [
+            (Direction::Up, [Some("0"), None, Some("1000")]),
+            (Direction::Down, [Some("0"); 3]),
+        ] {
+            let mut pairs = Vec::from_iter((0..HARD_LINKS_MAX + 2).map(|number| Pair {
+                name: number.to_string(),
+                local: Some(node.clone()),
+                remote: Some(node.clone()),
+                verdict: Ok(None),
+            }));
+            find(&mut pairs, direction);
+            let sources = pairs[HARD_LINKS_MAX - 1..]
+                .iter()
+                .map(|pair| direction.in_order(&pair.local, &pair.remote).0);
+            let first_names = Vec::from_iter(sources.map(|source| source.as_ref().unwrap().first_name()));
+            assert_eq!(first_names, expected);
+        }
+    }
+}
