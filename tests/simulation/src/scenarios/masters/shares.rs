@@ -143,7 +143,7 @@ pub(super) async fn overload_outlasts_the_timeout_and_fails_nothing() {
     create_set().await;
     let leader = await_leader().await;
     let term = metrics(leader).term;
-    let mut copiers = begin_copies(&["greedy"; 32]).await;
+    let mut copiers = begin_copies(&["greedy"; 64]).await;
     let began = kernel::now();
     // The disks slow down under the load, so that the leader starts only a few copies for each sync.
     disk::set_sync_time(Duration::from_millis(5));
