@@ -88,12 +88,14 @@ main(async () => {
   const width = (video) => video.videoWidth || new Promise((resolve) => (video.onloadedmetadata = video.onerror = () => resolve(video.videoWidth)));
   assert.equal(await page.locator("video").evaluate(width), 300);
 
-  // Yesterday's file takes three clicks, and today's stays in the history.
+  // Yesterday's file takes three clicks, and today's stays in the history. A restriction that Samba has stored since then stays.
+  await gabion("xattr", "set", "/lab/Budget.csv", "security.NTACL", "restricted");
   await page.goto(`${origin}/files/lab`);
   await link("Budget.csv").click();
   await link("History").click();
   await button("Restore").click();
   await shows("yesterday");
+  assert.match(await gabion("xattr", "get", "/lab/Budget.csv", "security.NTACL"), /restricted/);
   await link("History").click();
   assert.equal(fs.readFileSync(await (await downloaded(link("Download"))).path(), "utf8"), "today");
   await page.goto(`${origin}/history/lab/Drafts/Paper.txt`);

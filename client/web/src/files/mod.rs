@@ -18,7 +18,7 @@ use gabion_client::versions::VersionId;
 use gabion_client::{At, AttributeChange, AttributeFilter, ChangeOptions, Client, FsPath, Ino, Metadata};
 use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
 use gabion_protocol::messages::master::{Computed, VERSIONS_DIRECTORY};
-use gabion_protocol::permissions::{ACL_ATTRIBUTES, Account, Permissions, SEARCH};
+use gabion_protocol::permissions::{ACL_ATTRIBUTES, Account, Permissions, SEARCH, WINDOWS_ACL};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub(crate) use past::Source;
@@ -138,7 +138,7 @@ impl Found {
 
 /// Returns the filter for all that the checks and the pages need.
 fn filter() -> AttributeFilter {
-    AttributeFilter::computed(&[Computed::Posix, Computed::Versions], ACL_ATTRIBUTES)
+    AttributeFilter::computed(&[Computed::Posix, Computed::Versions], ACL_ATTRIBUTES.into_iter().chain([WINDOWS_ACL]))
 }
 
 /// Returns the path of the first `depth` names of `path`.

@@ -6,7 +6,7 @@ use gabion_client::{
     TrashRef, verbatim,
 };
 use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
-use gabion_protocol::permissions::{ACCESS_BITS, Permissions, READ, SEARCH, WRITE};
+use gabion_protocol::permissions::{ACCESS_BITS, Permissions, READ, SEARCH, WINDOWS_ACL, WRITE};
 
 use super::changes::taken;
 use super::{Files, Found, Source, beginning, filter, is_regular};
@@ -81,7 +81,8 @@ impl Files {
             .attributes
             .extended
             .into_iter()
-            .filter(|(name, _)| !name.contains('\0'));
+            .filter(|(name, _)| !name.contains('\0') && name != WINDOWS_ACL)
+            .chain(permissions.windows_acl.map(|acl| (WINDOWS_ACL.to_owned(), acl)));
         change.attributes.changes.push(AttributeChange::Owner { owner, group });
         change
             .attributes
