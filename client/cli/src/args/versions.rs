@@ -110,7 +110,7 @@ Examples:
   # Copy the version that predates versioning
   gabion versions restore /photos/a.jpg null --to /photos/original.jpg
   # Show what would return a tree to its state at that time
-  gabion versions restore /photos --at 2027-01-31T14:00 --delete --dry-run")]
+  gabion versions restore /photos --at 2026-11-22T14:00 --delete --dry-run")]
 pub(crate) struct Restore {
     /// File to restore, or with --at also a directory
     #[arg(value_name = "PATH", value_parser = remote_path)]
