@@ -97,7 +97,7 @@ main(async () => {
   await shows("yesterday");
   assert.match(await gabion("xattr", "get", "/lab/Budget.csv", "security.NTACL"), /restricted/);
   await link("History").click();
-  assert.equal(fs.readFileSync(await (await downloaded(link("Download"))).path(), "utf8"), "today");
+  assert.equal(fs.readFileSync(await (await downloaded(page.getByRole("row", { name: "Replaced" }).getByLabel("Download"))).path(), "utf8"), "today");
   await page.goto(`${origin}/history/lab/Drafts/Paper.txt`);
   await button("Restore").click();
   await shows("first");

@@ -5,7 +5,6 @@ use serde_json::{Value, json};
 use crate::cluster::Cluster;
 use crate::s3::Gateway;
 use crate::sample::{gabion, level2};
-use crate::{DEADLINE, until};
 
 /// The buckets. Each has the [`OBJECTS`].
 pub const BUCKETS: [&str; 7] = ["site", "shared", "listed", "blocked", "owned", "expiring", "renamed"];
@@ -145,20 +144,18 @@ pub(super) fn fill(cluster: &Cluster) {
     gabion(cluster, "mv /s3/original /s3/renamed", b"");
 }
 
-/// Checks that the stored lifecycle rules expire an old draft, and no other object.
+/// Checks that the stored lifecycle rules give a new draft 30 days, however old its modification time is.
 pub(super) fn use_lifecycle_rules(cluster: &Cluster) {
-    for name in ["old", "new"] {
-        gabion(
-            cluster,
-            &format!("upload --parents - /s3/expiring/drafts/{name}"),
-            b"draft",
-        );
-    }
-    gabion(cluster, "touch -d 2001-02-03T04:05:06Z /s3/expiring/drafts/old", b"");
+    gabion(cluster, "upload --parents - /s3/expiring/drafts/new", b"draft");
+    gabion(cluster, "touch -d 2001-02-03T04:05:06Z /s3/expiring/drafts/new", b"");
     let s3 = gateway(cluster);
-    let left = until("the old draft expires", DEADLINE, || {
-        let keys = s3.request("GET", "/expiring?list-type=2").ok().all("Key");
-        (!keys.iter().any(|key| key == "drafts/old")).then_some(keys)
-    });
+    let head = s3.request("HEAD", "/expiring/drafts/new").ok();
+    let header = head.header("x-amz-expiration");
+    let fields = Vec::from_iter(header.split('"'));
+    assert_eq!(fields.get(3), Some(&"drafts"), "{header}");
+    let date = jiff::fmt::rfc2822::parse(fields[1]).expect("the header has a date");
+    let days = date.timestamp().duration_since(jiff::Timestamp::now()).as_hours() / 24;
+    assert!((29..=31).contains(&days), "{header}");
+    let left = s3.request("GET", "/expiring?list-type=2").ok().all("Key");
     assert_eq!(left.len(), OBJECTS.len() + 1, "{left:?}");
 }
