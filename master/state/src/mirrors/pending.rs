@@ -4,7 +4,7 @@
 //! bytes were not meant for the new readers, so such an inode stays closed until the round has passed it.
 
 use gabion_protocol::ids::Ino;
-use gabion_protocol::permissions::ACCESS_ACL;
+use gabion_protocol::permissions::{ACCESS_ACL, WINDOWS_ACL};
 
 use super::kept;
 use super::retained::Start;
@@ -41,7 +41,7 @@ pub(super) fn close(tx: &mut Tx<'_>, work: &mut PendingWork, start: &Start, entr
     };
     let old = history::get(tx.base(), &AttributesKey(ino), at)?.unwrap_or_default();
     let new = tx.get(&AttributesKey(ino))?.unwrap_or_default();
-    let acl = |attributes: &Attributes| attributes.extended.get(ACCESS_ACL).cloned();
+    let acl = |attributes: &Attributes| [ACCESS_ACL, WINDOWS_ACL].map(|name| attributes.extended.get(name).cloned());
     let is_same = (before.mode, &old.owner, &old.group, acl(&old)) == (inode.mode, &new.owner, &new.group, acl(&new));
     if is_same && !entry.has_new_name {
         return Ok(());
@@ -52,7 +52,7 @@ pub(super) fn close(tx: &mut Tx<'_>, work: &mut PendingWork, start: &Start, entr
         mode: inode.mode,
     });
     // A new owner must wait too. An ACL counts as long as the mode fits it, which 0700 may.
-    inode.mode &= match old.owner == new.owner && acl(&new).is_none() {
+    inode.mode &= match old.owner == new.owner && !new.extended.contains_key(ACCESS_ACL) {
         true => kept::MODE,
         false => 0,
     };
