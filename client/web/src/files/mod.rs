@@ -138,7 +138,10 @@ impl Found {
 
 /// Returns the filter for all that the checks and the pages need.
 fn filter() -> AttributeFilter {
-    AttributeFilter::computed(&[Computed::Posix, Computed::Versions], ACL_ATTRIBUTES.into_iter().chain([WINDOWS_ACL]))
+    AttributeFilter::computed(
+        &[Computed::Posix, Computed::Versions],
+        ACL_ATTRIBUTES.into_iter().chain([WINDOWS_ACL]),
+    )
 }
 
 /// Returns the path of the first `depth` names of `path`.
