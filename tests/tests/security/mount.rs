@@ -57,6 +57,24 @@ fn a_confined_key_can_mount_the_root_and_its_own_directory() {
     own.run("[[ $(stat -f -c %b .) == 1024 ]]; echo text > f; [[ $(cat f) == text ]]");
 }
 
+#[test]
+fn the_mount_of_a_key_that_may_only_write_removes_files_into_the_trash() {
+    if !is_possible(&[]) {
+        return;
+    }
+    let cluster = start(Cluster::plan().masters(1));
+    let (ann, _) = two_teams(&cluster);
+    operate(&cluster, "admin key grant ann /teams/a --write --apply");
+    everyday_work(&mount(&cluster, &ann, &["--now"]));
+    ann.may(&cluster, "trash restore /teams/a/m/one");
+    assert_eq!(ann.may(&cluster, "cat /teams/a/m/one"), "a\nb\n");
+
+    // One batch cannot move the same path to the trash twice.
+    let queued = mount(&cluster, &ann, &["--write-back", "/teams/a"]);
+    queued.run("mkdir d; cd d; for n in 1 2 3 4; do echo $n > f; rm f; done; echo last > f; sync f");
+    assert_eq!(ann.may(&cluster, "cat /teams/a/d/f"), "last\n");
+}
+
 /// `rsync --delete` and backup programs would take an empty listing for the removal of every file.
 #[test]
 fn a_directory_that_is_out_of_reach_does_not_look_empty() {

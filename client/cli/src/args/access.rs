@@ -138,7 +138,7 @@ pub(crate) struct RightFlags {
     /// Allow reading, and creating, changing, renaming and removing files and directories
     #[arg(long)]
     write: bool,
-    /// Allow reading and writing, and creating and removing snapshots
+    /// Allow reading and writing, managing snapshots and versions, and emptying or bypassing the trash
     #[arg(long)]
     manage: bool,
 }
@@ -176,7 +176,7 @@ pub(crate) struct KeyWithdraw {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-A new cluster gives such keys full access. The default never applies to operator keys.
+A new cluster gives such keys no access. The default never applies to operator keys.
 
 Examples:
   # Show which keys in use would lose their access
