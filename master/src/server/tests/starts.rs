@@ -31,7 +31,9 @@ async fn a_damaged_header_in_a_manifest_is_named() {
         cluster.configs[0].dir.join(STATE_DIR),
     );
     let current = |dir: &std::path::Path| dir.join(std::fs::read_to_string(dir.join("CURRENT")).unwrap().trim_end());
-    for manifest in [current(&log), current(&current(&states))] {
+    for database in [log, current(&states)] {
+        // A start that fails at the log has already given the rows a new MANIFEST.
+        let manifest = current(&database);
         let intact = std::fs::read(&manifest).unwrap();
         let second = 7 + usize::from(u16::from_le_bytes([intact[4], intact[5]]));
         for (offset, bit) in [(second + 6, 4), (second + 5, 64)] {
