@@ -319,15 +319,15 @@ fn masters_go_on_after_the_end_of_their_quota() {
     if let Some(why) = syscalls::missing() {
         return skip("masters_go_on_after_the_end_of_their_quota", &why);
     }
-    let mut cluster = Cluster::plan().prepare();
+    let mut cluster = Cluster::plan().start();
     // The program of m1 is removed while it runs, as in a package upgrade.
     let old_package = tempfile::tempdir().unwrap();
     let copy = Tool::new(Path::new("cp")).arg(cluster.program("gabion-master"));
     copy.arg(old_package.path()).run().ok();
+    cluster.stop("m1");
     cluster.use_programs(Some(old_package.path()));
     cluster.start("m1");
     cluster.use_programs(None);
-    cluster.start_all();
     cluster.wait_ready();
     drop(old_package);
     let load = Load::start(&cluster, 4);
