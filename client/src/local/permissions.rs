@@ -5,9 +5,10 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
 use std::path::Path;
 
 use gabion_protocol::permissions::{
-    Destination, Intent, LINUX_ACCESS_ACL, Lost, NewEntry, NewMode, Permissions, decide,
+    Destination, Intent, LINUX_ACCESS_ACL, Lost, NewEntry, NewMode, Permissions, STICKY, decide,
 };
 use rustix::fs::{XattrFlags, fgetxattr, fremovexattr, fsetxattr};
+use rustix::process::geteuid;
 
 use super::acls;
 use super::user_names::UserNames;
@@ -15,9 +16,14 @@ use super::user_names::UserNames;
 /// The mode of a file that has yet to get its permissions.
 pub(crate) const PRIVATE_FILE: u32 = 0o600;
 
-/// Returns the metadata of `path` if it is a regular file. Only such a file passes its permissions on.
+/// Returns the metadata of `path` if it is a file that passes its permissions on. Only a regular file does that, and not one that another
+/// user has put into a directory such as `/tmp`. Linux protects `cp` from such a file too (`fs.protected_regular`).
 pub(crate) fn regular_file(path: &Path) -> Option<Metadata> {
-    path.symlink_metadata().ok().filter(Metadata::is_file)
+    let found = path.symlink_metadata().ok().filter(Metadata::is_file)?;
+    let directory = path.with_file_name(".").metadata().ok()?;
+    let is_shared = directory.mode() & STICKY != 0 && directory.mode() & 0o022 != 0;
+    let is_trusted = [geteuid().as_raw(), directory.uid()].contains(&found.uid());
+    (is_trusted || !is_shared).then_some(found)
 }
 
 /// Gives the private `file` the owner, group, mode and ACLs of the file at `replaced`, as if that had been overwritten in place.
@@ -58,4 +64,21 @@ pub(crate) fn take_over(file: &File, replaced: &Path) {
         copy_foreign();
     }
     let _ = fchown(file, Some(old.uid()), None);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn another_user_cannot_claim_a_download_in_a_shared_directory() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("file");
+        let file = File::create(&path).unwrap();
+        // Only root can give a file away.
+        let is_foreign = fchown(&file, Some(54_321), None).is_ok();
+        assert!(regular_file(&path).is_some());
+        std::fs::set_permissions(directory.path(), std::fs::Permissions::from_mode(0o1777)).unwrap();
+        assert_eq!(regular_file(&path).is_none(), is_foreign);
+    }
 }

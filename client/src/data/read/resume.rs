@@ -111,7 +111,7 @@ impl FileReader {
         options: DownloadOptions,
         progress: impl Fn(u64) + Send + Sync,
     ) -> Result<ResumedDownload, Error> {
-        let (to, source, mode) = (target.clone(), self.source().await, self.entry().mode);
+        let (to, source, mode) = (target.clone(), self.source().await?, self.entry().mode);
         let partial = on_disk_thread(move || {
             place::check_target(&to, options)?;
             Partial::open(&to, &source, place::first_mode(&to, mode, options)).map_err(|error| match error.kind() {
@@ -146,14 +146,18 @@ impl FileReader {
         Ok(resumed)
     }
 
-    async fn source(&self) -> Source {
+    async fn source(&self) -> Result<Source, Error> {
         let entry = self.entry();
         let found = match self.path().is_in_snapshot() {
             true => edit::stat_path(Ino::ROOT, self.path().clone()),
             false => edit::stat_inode(entry.ino),
         };
-        let found = self.0.client.masters.query(found).await;
-        Source {
+        let found = match self.0.client.masters.query(found).await {
+            // An outage must not look like another version, because that would discard the partial file.
+            Err(error) if error.is_transient() => return Err(error.into()),
+            found => found,
+        };
+        Ok(Source {
             cluster: self.0.client.config.key.cluster.to_string(),
             path: self.path().to_string(),
             inode: entry.ino.0,
@@ -161,7 +165,7 @@ impl FileReader {
             bytes: entry.length,
             crc32: entry.crc,
             modified_ms: entry.modified_ms,
-        }
+        })
     }
 
     /// Returns length and CRC of the whole chunks with which the partial file begins. It stops at the first part that
