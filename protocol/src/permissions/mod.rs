@@ -213,7 +213,8 @@ impl Permissions {
         // The sticky bit is the only one that takes a permission away.
         let gains_bits = (self.mode ^ STICKY) & !(former.mode ^ STICKY) != 0;
         let favours_group = (self.mode >> 3 ^ self.mode) & 0o7 != 0;
-        let acls_differ = (&self.acl, &self.default_acl) != (&former.acl, &former.default_acl);
+        let acls_differ = (&self.acl, &self.default_acl, &self.windows_acl)
+            != (&former.acl, &former.default_acl, &former.windows_acl);
         gains_bits || acls_differ || self.group != former.group && favours_group
     }
 }

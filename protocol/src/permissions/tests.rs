@@ -102,3 +102,9 @@ fn an_acl_is_ignored_after_a_change_of_the_mode_alone() {
     assert_eq!((read(0o2600).mode(), read(0o2600).stored_mode()), (0o2660, 0o2600));
     assert_eq!((read(0o400).mode(), read(0o400).acl()), (0o400, None));
 }
+
+#[test]
+fn the_loss_of_a_windows_acl_may_widen_access() {
+    let restricted = Permissions::read(0o666, ("", ""), |name| (name == WINDOWS_ACL).then_some(&b"x"[..]));
+    assert!(Permissions::of_mode(0o666).may_widen(&restricted) && !restricted.may_widen(&restricted));
+}
