@@ -141,6 +141,11 @@ fn a_source_that_changes_while_it_is_read_is_told() {
         .run()
         .fails(8, &[]);
 
+    // The upload stores a change that it has yet to reach, so it must not record the hash of the former content.
+    let (ahead, local) = upload("ahead", |file| file.write_all_at(b"other", LENGTH / 2));
+    ahead.ok();
+    cluster.gabion().arg("check").arg(&local).arg("/ahead").run().ok();
+
     let (cut, _) = upload("short", |file| file.set_len(MIB));
     cut.fails(4, &["short", "was truncated", "from 134217728 to 1048576 bytes"]);
     assert!(cluster.stat("/short").is_none());

@@ -18,7 +18,7 @@ use super::upload::{Progress, Upload};
 use crate::Error;
 use crate::data::memory::OWN_BYTES;
 use crate::data::state::ClientState;
-use crate::local::content_hash::{self, ContentHash, FileState};
+use crate::local::content_hash::{self, FileState};
 use crate::policy::fast_link::{ChunkLanes, PERIOD};
 use crate::policy::long_link::CHUNK_BYTES_MIN;
 
@@ -65,9 +65,11 @@ pub(super) async fn copy_file(
     length: u64,
     records_hash: bool,
 ) -> Result<Entry, Error> {
-    let mut hashing = JoinSet::new();
-    if records_hash && writer.client.masters.has_reached(Feature::HiddenAttributes.level()) {
-        hashing.spawn(steady_hash(Arc::clone(&file), FileState::of(&file).ok(), length));
+    let records_hash = records_hash && writer.client.masters.has_reached(Feature::HiddenAttributes.level());
+    let (mut hashing, mut state) = (JoinSet::new(), None);
+    if records_hash {
+        state = FileState::of(&file).ok();
+        hashing.spawn(content_hash::of_file(Arc::clone(&file), length, |_| ()));
     }
     writer.source = Some(Arc::clone(&file));
     // Besides these packets, one is being sent and one is being cut.
@@ -83,8 +85,9 @@ pub(super) async fn copy_file(
         Box::pin(writer.send_on_lanes(&upload, &file, length)).await
     } else {
         let (packets, mut cut) = mpsc::channel(CUT_PACKETS);
+        let source = Arc::clone(&file);
         let reader =
-            tokio::task::spawn_blocking(move || read_packets(&file, from..length, has_holes, chunk_bytes, &packets));
+            tokio::task::spawn_blocking(move || read_packets(&source, from..length, has_holes, chunk_bytes, &packets));
         while let Some(next) = cut.recv().await {
             match next {
                 Cut::Packet(packet) => writer.take(packet).await?,
@@ -95,29 +98,26 @@ pub(super) async fn copy_file(
             .await
             .unwrap_or_else(|_| Err(Error::interrupted("cannot read the local file")))
     };
-    match read {
-        Ok(()) if hashing.is_empty() => writer.finish().await,
-        Ok(()) => {
-            // Chunkservers must not wait for the end of a chunk while the hash catches up.
-            writer.end_open_chunk().await?;
-            match hashing.join_next().await {
+    // This also keeps chunkservers from waiting for the end of a chunk while the hash catches up.
+    let sent = match read {
+        Ok(()) if records_hash => writer.seal_all().await,
+        read => read,
+    };
+    match sent {
+        Ok(()) => match hashing.join_next().await {
+            // The hash and the upload have read the file separately, so they agree only if it has not changed until both were done.
+            Some(Ok(Ok(Some((_, hash))))) if state.is_some_and(|state| state.holds_for(&file)) => {
                 // A new file has the generation 0.
-                Some(Ok(Some(hash))) => Ok(writer.finish_with(hash.record(0)).await?.entry),
-                _ => writer.finish().await,
+                Ok(writer.finish_with(hash.record(0)).await?.entry)
             }
-        }
+            _ => writer.finish().await,
+        },
         Err(error) => {
             let error = writer.fail(error);
             writer.give_up().await;
             Err(error)
         }
     }
-}
-
-/// Returns the hash of `file`, unless it cannot be read or has left the `state` in which its upload began.
-async fn steady_hash(file: Arc<File>, state: Option<FileState>, length: u64) -> Option<ContentHash> {
-    let (_, hash) = content_hash::of_file(Arc::clone(&file), length, |_| ()).await.ok()??;
-    state?.holds_for(&file).then_some(hash)
 }
 
 /// Sends the `length` bytes at `offset` of `file` to the job of their chunk. If that job has ended, it reports the reason.
@@ -174,18 +174,14 @@ impl FileWriter {
         Ok(())
     }
 
-    /// Ends the chunk that takes packets, if there is one.
-    async fn end_open_chunk(&mut self) -> Result<(), Error> {
-        let Some(chunk) = self.chunk.take() else { return Ok(()) };
-        let ended = self.end_chunk(chunk).await;
-        ended.map_err(|error| self.fail(error))
-    }
-
     /// Ends the chunk that takes packets, and leaves a hole of `bytes` after it, which reads as zeros and lies in no
     /// chunk.
     pub(super) async fn leave_hole(&mut self, bytes: u64) -> Result<(), Error> {
         self.send_buffered().await?;
-        self.end_open_chunk().await?;
+        if let Some(chunk) = self.chunk.take() {
+            let ended = self.end_chunk(chunk).await;
+            ended.map_err(|error| self.fail(error))?;
+        }
         self.seals.leave_hole(self.handed, bytes);
         self.handed += bytes;
         if let Some(upload) = &self.upload {
