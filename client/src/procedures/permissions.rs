@@ -47,6 +47,9 @@ pub(super) fn warn_of_access(
     if let Some(acl) = after.acl().filter(|acl| before.acl() != Some(acl)) {
         changes.push(format!("the ACL becomes {acl}"));
     }
+    if before.windows_acl != after.windows_acl {
+        changes.push("the Windows ACL changes".to_owned());
+    }
     if before.default_acl != after.default_acl {
         let acl = after
             .default_acl
