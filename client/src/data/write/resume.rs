@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use gabion_protocol::checksum::RunningCrc;
 use gabion_protocol::messages::master::Entry;
-use gabion_protocol::{Feature, FsPath};
+use gabion_protocol::FsPath;
 
 use super::file_writer::{FileWriter, cannot_write};
 use super::local::{LocalSource, copy_file, upload_file};
@@ -124,14 +124,15 @@ async fn has_crc(file: &Arc<File>, length: u64, recorded: RunningCrc) -> Result<
 
 /// Returns whether the local file begins with the `length` bytes that `upload` has stored.
 async fn has_stored_bytes(file: &Arc<File>, upload: &Upload, length: u64) -> Result<bool, Error> {
-    // Below that level, an upload cannot be read.
-    if length == 0 || !upload.client.masters.has_reached(Feature::UploadChanges.level()) {
-        return Ok(length == 0);
+    if length == 0 {
+        return Ok(true);
     }
-    let reader = FileReader::of_upload(&upload.client, upload.ino).await;
-    let reader = reader
-        .map_err(|error| cannot_write(&upload.path, error))?
-        .without_disk_cache();
+    let reader = match FileReader::of_upload(&upload.client, upload.ino).await {
+        Ok(reader) => reader.without_disk_cache(),
+        Err(error) if error.is_transient() => return Err(cannot_write(&upload.path, error)),
+        // Masters before release 0.4.0 cannot read an upload, so it starts again.
+        Err(_) => return Ok(false),
+    };
     for offset in (0..length).step_by(COMPARED_BYTES as usize) {
         let stored = reader.read_at(offset, COMPARED_BYTES.min(length - offset)).await?;
         if read_packet(Arc::clone(file), offset, stored.len()).await?.bytes != stored {
