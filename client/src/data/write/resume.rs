@@ -11,9 +11,9 @@ use std::fs::File;
 use std::io::Write as _;
 use std::sync::Arc;
 
+use gabion_protocol::FsPath;
 use gabion_protocol::checksum::RunningCrc;
 use gabion_protocol::messages::master::Entry;
-use gabion_protocol::FsPath;
 
 use super::file_writer::{FileWriter, cannot_write};
 use super::local::{LocalSource, copy_file, upload_file};
