@@ -166,7 +166,6 @@ fn nothing_is_deleted_through_a_symlink_beside_the_buckets() {
     let gabion = |line: &str| cluster.gabion().args(line.split(' ')).run().ok();
     gabion("mkdir -p /outside/data/kept");
     gabion("touch /outside/ann");
-    gabion("rm -r /s3/.uploads");
     gabion("ln -s /outside /s3/.uploads");
     s3.request("POST", "/data/k?uploads").fails(400, "InvalidRequest");
     s3.request("DELETE", "/data").ok();

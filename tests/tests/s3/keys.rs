@@ -163,7 +163,8 @@ fn a_change_runs_to_its_end_when_its_client_disconnects() {
 
 #[test]
 fn a_staged_object_that_a_killed_gateway_has_left_is_removed() {
-    let (cluster, _s3) = super::start_without_ages();
+    let (cluster, s3) = super::start_without_ages();
+    put(&s3, "/data/k", content::bytes(1, MIB));
     for name in ["/s3/.uploads/.staged-new", "/s3/.uploads/.staged-old"] {
         cluster.gabion().args(["touch", name]).run().ok();
     }

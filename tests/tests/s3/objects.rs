@@ -363,7 +363,7 @@ fn only_directories_that_were_created_for_objects_go_with_them() {
 #[test]
 fn a_new_bucket_is_closed_to_the_users_of_mounts_unless_a_default_acl_opens_it() {
     let (cluster, s3) = start_alone(&[]);
-    put(&s3, "/data/d/k", "x");
+    put(&s3, "/data/d/k", content::bytes(1, MIB));
     let mode = |path| cluster.stat(path).unwrap().mode;
     let paths = ["/s3/data", "/s3/.uploads", "/s3/data/d", "/s3/data/d/k"];
     assert_eq!(paths.map(mode), [0o700, 0o700, 0o755, 0o644]);

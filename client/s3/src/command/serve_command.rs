@@ -61,10 +61,6 @@ pub(crate) async fn run(common: &Common, serve: Serve, stop: BoxFuture<'_, io::R
     let keys = KeyStore::new(store.client().clone(), &store.root)?;
     let has_first_key = first_key(&keys, &serve.access_key_id, chosen_secret).await?;
     adoption::start(Arc::clone(&store), keys.clone()).await;
-    // The gateway's own key may be limited to reading, and the copy of a mirror cannot be changed.
-    if let Err(error) = store.close_uploads().await {
-        tracing::info!(%error, "cannot make the directory of uploads private");
-    }
     announce(common, &serve, address, has_first_key, &store).await?;
     tokio::spawn(store.client().clone().report_clock_periodically());
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::TryStreamExt as _;
 use gabion_client::{AttributeChange, AttributeFilter, DirOptions, KeyQuery, Metadata};
 use gabion_protocol::access::s3::{CREATED, POLICY};
-use gabion_protocol::permissions::NewMode;
+use gabion_protocol::permissions::{NewEntry, NewMode};
 use gabion_protocol::process::wall_ms;
 use hyper::header::LOCATION;
 use hyper::{HeaderMap, StatusCode};
@@ -73,10 +73,8 @@ pub(crate) async fn create_directory(
     changes.extend(versioning);
     let change = store::change(None, changes);
     // Objects get the usual modes, so this one decides who can read them through a mount. A default ACL overrides it like a umask.
-    let mode = match bucket.client.supports_permissions().await.map_err(from_cluster)? {
-        true => NewMode::masked(0o777, !PRIVATE_MODE).encode(),
-        false => PRIVATE_MODE,
-    };
+    let mode = NewMode::create(NewEntry::Directory, 0o777 & !PRIVATE_MODE);
+    let mode = bucket.client.mode_number(mode).await.map_err(from_cluster)?;
     match bucket
         .names()
         .create_dir(&bucket.path, DirOptions::default().mode(mode), change)

@@ -163,7 +163,7 @@ async fn try_copy(source: Source, target: &Object, request: &Verified) -> S3Resu
         }
     } else {
         destination.clear().await?;
-        let staged = target.bucket.new_staging_path().map_err(from_cluster)?;
+        let staged = target.bucket.new_staging_path().await.map_err(from_cluster)?;
         let change = store::copy_change(&source.found, by_reference);
         let client = &target.bucket.client;
         match client

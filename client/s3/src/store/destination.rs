@@ -92,7 +92,7 @@ impl<'a> Destination<'a> {
         let (replaced, free) = tokio::try_join!(self.clear(), bucket.free_bytes(&self.parent))?;
         payload.limit(free.saturating_add(replaced), errors::over_quota)?;
         let (staged, options) = (
-            bucket.new_staging_path().map_err(from_cluster)?,
+            bucket.new_staging_path().await.map_err(from_cluster)?,
             CreateOptions::default().parents(true),
         );
         let (paths, stamps) = ((&staged, &self.object.path), records::stamps_among(&changes));

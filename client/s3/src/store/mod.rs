@@ -25,6 +25,7 @@ use gabion_protocol::messages::master::Computed;
 use gabion_protocol::process::monotonic;
 use parking_lot::Mutex;
 use s3s::{S3Error, S3Result, s3_error};
+use tokio::sync::OnceCell;
 
 use crate::access::acl;
 use crate::access::records::{self, Stamps};
@@ -53,6 +54,7 @@ pub(crate) struct Store {
     reachable: Cached<()>,
     encrypted: Cached<bool>,
     known_directories: Arc<KnownDirectories>,
+    is_staging_private: Arc<OnceCell<()>>,
     pub(crate) stamps: Arc<Stamps>,
     /// Its path, without symlinks.
     pub(crate) root: FsPath,
@@ -69,6 +71,8 @@ pub(crate) struct Bucket {
     /// The directory of its multipart uploads.
     pub(crate) uploads: FsPath,
     pub(crate) known_directories: Arc<KnownDirectories>,
+    /// Set once this gateway has closed the directory of uploads, in which the objects of private buckets are staged.
+    pub(crate) is_staging_private: Arc<OnceCell<()>>,
     pub(crate) stamps: Arc<Stamps>,
     /// For a request that changes something, the settings that have allowed it. The bucket then counts as missing unless it is the
     /// directory from which they were read.
@@ -109,6 +113,7 @@ impl Store {
             reachable: Cached::default(),
             encrypted: Cached::default(),
             known_directories: Arc::new(KnownDirectories::new()),
+            is_staging_private: Arc::default(),
             stamps: Arc::new(Stamps::new(&root)),
             root,
         })
@@ -131,21 +136,6 @@ impl Store {
         Ok(*self.encrypted.get(|_| true, read).await.map_err(from_cluster)?)
     }
 
-    /// Closes the directory of uploads to the users of mounts, because objects of private buckets are staged there.
-    pub(crate) async fn close_uploads(&self) -> Result<(), Error> {
-        let (names, path) = (
-            self.client().at(Ino::ROOT).no_symlinks(),
-            self.root.join(objects::UPLOADS)?,
-        );
-        let found = optional(names.stat(&path, AttributeFilter::None).await)?;
-        if found.is_none_or(|found| found.entry.mode & 0o777 != PRIVATE_MODE) {
-            let (options, mut change) = (DirOptions::default().parents(true), change(None, Vec::new()));
-            change.attributes.mode = Some(PRIVATE_MODE);
-            names.create_dir(&path, options, change).await?;
-        }
-        Ok(())
-    }
-
     /// Returns the directory of all multipart uploads. No bucket can have its name.
     pub(crate) fn uploads(&self) -> S3Result<FsPath> {
         child(&self.root, objects::UPLOADS)
@@ -160,6 +150,7 @@ impl Store {
             path: child(&self.root, name)?,
             uploads: child(&self.uploads()?, name)?,
             known_directories: Arc::clone(&self.known_directories),
+            is_staging_private: Arc::clone(&self.is_staging_private),
             stamps: Arc::clone(&self.stamps),
             allowed_by: None,
             is_versioned: false,
@@ -326,9 +317,23 @@ impl Bucket {
     }
 
     /// Returns an unused path outside the bucket, for a file that is about to become an object.
-    pub(crate) fn new_staging_path(&self) -> Result<FsPath, Error> {
+    pub(crate) async fn new_staging_path(&self) -> Result<FsPath, Error> {
         let (all_uploads, _) = self.uploads.parent_and_name().expect("it is named after the bucket");
+        // Whatever prevents this will also prevent the staging, whose error says more.
+        let closed = self
+            .is_staging_private
+            .get_or_try_init(|| self.make_private(&all_uploads));
+        if let Err(error) = Box::pin(closed).await {
+            tracing::debug!(%error, "cannot make the directory of uploads private");
+        }
         Ok(all_uploads.join(&format!("{STAGED_PREFIX}{}", objects::new_upload_id()))?)
+    }
+
+    /// Creates `directory` if it is missing, and closes it to the users of mounts.
+    async fn make_private(&self, directory: &FsPath) -> Result<(), Error> {
+        let (options, mut change) = (DirOptions::default().parents(true), change(None, Vec::new()));
+        change.attributes.mode = Some(PRIVATE_MODE);
+        self.names().create_dir(directory, options, change).await.map(drop)
     }
 }
 

@@ -112,7 +112,7 @@ pub(crate) async fn replace_by_copy(
     modified_ms: i64,
 ) -> Result<Metadata, Error> {
     let Object { bucket, path, .. } = object;
-    let (names, staged) = (bucket.names(), bucket.new_staging_path()?);
+    let (names, staged) = (bucket.names(), bucket.new_staging_path().await?);
     let stamps = records::stamps_among(&changes);
     changes.extend(attributes::copied(found, |name| {
         name == gabion_protocol::permissions::ACCESS_ACL

@@ -419,7 +419,7 @@ async fn remove_if_unchanged(bucket: &Bucket, upload: &Metadata) -> S3Result<boo
     if !upload.has_revision() {
         return bucket.delete_tree(&path).await.map(|()| true);
     }
-    let staged = bucket.new_staging_path().map_err(from_cluster)?;
+    let staged = bucket.new_staging_path().await.map_err(from_cluster)?;
     let rename = EditAction::Rename {
         from_base: Ino::ROOT,
         from: path.clone(),
