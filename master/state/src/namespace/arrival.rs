@@ -3,6 +3,7 @@
 use gabion_protocol::Feature;
 use gabion_protocol::ids::{Ino, StateTime};
 use gabion_protocol::messages::master::{Age, DirectoryUse};
+use gabion_protocol::permissions::is_shown_by_mounts;
 
 use crate::key::{self, Attributes, Inode, InodeKey, ScheduleKey, StoragePolicyKey};
 use crate::lookup;
@@ -47,7 +48,7 @@ pub(crate) fn directory_use(
 ) -> Result<DirectoryUse, RowsError> {
     let mut names = attributes.extended.keys();
     let is_configured = inode.versioning().is_some()
-        || names.any(|name| name.starts_with("user."))
+        || names.any(|name| is_shown_by_mounts(name))
         || key::get(rows, &StoragePolicyKey(ino))?.is_some()
         || key::get(rows, &ScheduleKey(ino))?.is_some();
     Ok(if is_configured {

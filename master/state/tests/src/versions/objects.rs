@@ -318,13 +318,14 @@ fn only_a_directory_that_nobody_has_asked_for_is_implicit() {
         mode: 0o755,
     };
     world.act("/above/asked", parents.clone()).unwrap();
-    for at in ["/prefix", "/moved", "/noted", "/above/asked"] {
+    for at in ["/prefix", "/moved", "/noted", "/windows", "/above/asked"] {
         let mut implicit = ChangeOptions::default();
         implicit.attributes.changes.push(AttributeChange::Implicit);
         world.edit(at, parents.clone(), implicit).unwrap();
     }
     world.rename("/moved", "/renamed");
     world.update("/noted", vec![setting("user.note")]).unwrap();
+    world.update("/windows", vec![setting("security.NTACL")]).unwrap();
     let filter = AttributeFilter::computed::<&str>(&[Computed::DirectoryUse], []);
     for (at, expected) in [
         ("/above", DirectoryUse::Implicit),
@@ -332,6 +333,7 @@ fn only_a_directory_that_nobody_has_asked_for_is_implicit() {
         ("/above/asked", DirectoryUse::Explicit),
         ("/renamed", DirectoryUse::Explicit),
         ("/noted", DirectoryUse::Configured),
+        ("/windows", DirectoryUse::Configured),
     ] {
         assert_eq!(world.stat(at, &filter).directory_use(), expected, "{at}");
     }
