@@ -81,7 +81,7 @@ fn a_key_does_only_what_its_policy_allows() {
     change().args(["--expires", "2001-01-01"]).run().ok();
     late.write("x");
     late.response().fails(403, "InvalidAccessKeyId");
-    s3.request("GET", "/")
+    s3.request("GET", "/logs/late")
         .key(ann)
         .presigned_2(60)
         .fails(403, "InvalidAccessKeyId");

@@ -56,8 +56,8 @@ fn a_denial_covers_every_operation_on_every_gateway() {
     }
     let twice = s3
         .request("GET", "/data")
-        .presigned_2(60)
-        .appending("&prefix=open&prefix=secret");
+        .version_2()
+        .appending("?prefix=open&prefix=secret");
     assert_eq!(twice.send().status, 400);
     assert_eq!(get(&s3, "/data?prefix=open").all("Key"), ["open"]);
     let deleted = delete_many(&s3, &["open", "secret/k"]).ok();

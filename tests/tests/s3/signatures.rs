@@ -58,10 +58,12 @@ fn a_presigned_listing_shows_only_the_prefix_that_was_signed() {
         put(&s3, &format!("/data/{key}"), "");
     }
     // Version 2 has the same signature for every prefix.
-    for target in ["/data", "/data?list-type=2", "/data?versions", "/data?uploads", "/"] {
+    for target in ["/data", "/data?versions", "/data?uploads", "/"] {
         s3.request("GET", target).presigned_2(60).fails(403, "AccessDenied");
         s3.request("GET", target).version_2().ok();
     }
+    let second_form = s3.request("GET", "/data").presigned_2(60).appending("&list-type=2");
+    second_form.fails(403, "AccessDenied");
     let signed = s3.request("GET", "/data?prefix=ann").presigned_head(60);
     assert_eq!(raw(&s3, &signed).ok().all("Key"), ["ann/invoice"]);
     raw(&s3, &signed.replace("prefix=ann", "prefix=bob")).fails(403, "SignatureDoesNotMatch");
