@@ -82,15 +82,18 @@ impl Settings {
 
 /// The client of one process. It connects when it is first used.
 #[pyclass(frozen)]
-pub(crate) struct Connection(Local<Source>);
+pub(crate) struct Connection {
+    source: Local<Source>,
+    umask: u32,
+}
 
 impl Connection {
     fn source(&self) -> PyResult<Source> {
-        self.0.get().cloned()
+        self.source.get().cloned()
     }
 
     fn client(&self) -> PyResult<Client> {
-        Ok(self.0.get()?.client.clone())
+        Ok(self.source.get()?.client.clone())
     }
 }
 
@@ -100,7 +103,10 @@ impl Connection {
     fn new(py: Python<'_>, settings: &Settings) -> PyResult<Self> {
         let client = runtime::current()?.block_on(Client::connect_lazily(settings.0.clone()));
         let client = client.map_err(|error| exception(py, &error, None))?;
-        Ok(Self(Local::new(Source::new(client, settings.0.memory_bytes_max))))
+        Ok(Self {
+            source: Local::new(Source::new(client, settings.0.memory_bytes_max)),
+            umask: settings.0.umask,
+        })
     }
 
     fn open_session(&self) -> PyResult<Call> {
@@ -109,7 +115,7 @@ impl Connection {
     }
 
     fn names(&self) -> PyResult<Names> {
-        self.client().map(Names::new)
+        Ok(Names::new(self.client()?, self.umask))
     }
 
     fn open(&self, path: Path) -> PyResult<Call> {

@@ -5,6 +5,7 @@ use gabion_client::{
     SnapshotInfo, TrashEntry, TrashRef,
 };
 use gabion_protocol::limits::LIST_PAGE_MAX;
+use gabion_protocol::permissions::{NewEntry, NewMode, USUAL_UMASK};
 use pyo3::prelude::*;
 
 use crate::call::{Call, Output};
@@ -13,18 +14,22 @@ use crate::runtime::Local;
 
 /// The namespace of a cluster.
 #[pyclass(frozen)]
-pub(crate) struct Names(Local<Client>);
+pub(crate) struct Names {
+    client: Local<Client>,
+    umask: u32,
+}
 
 impl Names {
-    pub(crate) fn new(client: Client) -> Self {
-        Self(Local::new(client))
+    pub(crate) fn new(client: Client, umask: u32) -> Self {
+        let client = Local::new(client);
+        Self { client, umask }
     }
 
     fn call<T: Output, F>(&self, work: impl FnOnce(Client) -> F) -> PyResult<Call>
     where
         F: Future<Output = Result<T, Error>> + Send + 'static,
     {
-        Call::start(work(self.0.get()?.clone()))
+        Call::start(work(self.client.get()?.clone()))
     }
 }
 
@@ -62,8 +67,16 @@ impl Names {
     }
 
     fn mkdir(&self, path: Path, mode: u32, parents: bool) -> PyResult<Call> {
-        let options = DirOptions::default().mode(mode).parents(parents);
-        self.call(|client| async move { client.create_dir_with(&path.0, options).await.map(drop) })
+        let asked = match mode == DirOptions::default().mode {
+            // A default ACL may allow more than the default mode does.
+            true => NewMode::create(NewEntry::Directory, self.umask | USUAL_UMASK),
+            false => NewMode::masked(mode, self.umask),
+        };
+        self.call(|client| async move {
+            let mode = client.mode_number(asked).await?;
+            let options = DirOptions::default().mode(mode).parents(parents);
+            client.create_dir_with(&path.0, options).await.map(drop)
+        })
     }
 
     fn rename(&self, source: Path, target: Path, replaces: bool) -> PyResult<Call> {

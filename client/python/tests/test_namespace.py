@@ -133,3 +133,10 @@ def test_new_entries_obey_the_umask(fs, root):
     script = f"import gabionfs; gabionfs.connect().write_text('{root}/d/f', '', parents=True)"
     subprocess.run([sys.executable, "-c", script], check=True, umask=0o077)
     assert [fs.stat(f"{root}/{name}").st_mode & 0o777 for name in ("d", "d/f")] == [0o700, 0o600]
+
+
+@pytest.mark.parametrize("mode, umask", [(0o755, 0o002), (0o777, 0o077), (0o775, 0o002)])
+def test_mkdir_gives_no_more_than_its_mode_and_the_umask_allow(fs, root, mode, umask):
+    script = f"import gabionfs; gabionfs.connect().mkdir('{root}/d', {mode})"
+    subprocess.run([sys.executable, "-c", script], check=True, umask=umask)
+    assert fs.stat(f"{root}/d").st_mode & 0o777 == mode & ~umask
