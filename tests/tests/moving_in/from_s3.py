@@ -319,6 +319,7 @@ def caution():
     old, new = ["d/x", "f"], ["d", "f/x"]
     for key in old:
         source.put_object(Bucket="swap", Key=key, Body=b"old")
+    source.put_bucket_tagging(Bucket="swap", Tagging={"TagSet": [{"Key": "from", "Value": "source"}]})
     stores.set_minio_quota("swap", 123456)
     assert "--final" in run("swap", "--apply")[1]["the bucket's quota setting"]
     for key in old:
@@ -347,6 +348,9 @@ def caution():
     gateway.delete_object(Bucket="swap", Key="d")
     assert "--revive" in run("swap", "--apply", code=8)[1]["d"]
     assert run("swap", "--apply", "--revive")[0]["copied"] == 1
+    gateway.put_bucket_tagging(Bucket="swap", Tagging={"TagSet": ours})
+    source.delete_bucket_tagging(Bucket="swap")
+    assert "stays" in run("swap", "--apply", "--delete", code=8)[1]["the bucket's tagging setting"]
 
 
 class Amazon(http.server.BaseHTTPRequestHandler):

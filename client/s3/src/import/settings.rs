@@ -151,8 +151,7 @@ pub(super) async fn begin(import: &mut Import, store: &Store) -> Outcome<Pending
         let recorded = records
             .as_ref()
             .and_then(|records| records.attribute(&record_name(name)));
-        let is_imported = recorded.unwrap_or_default() == hash(old).as_bytes();
-        let copied = copy(import, &keys, (kind, name), (old, is_imported), &mut pending).await;
+        let copied = copy(import, &keys, (kind, name), (old, recorded.unwrap_or_default()), &mut pending).await;
         report(import, name, copied)?;
     }
     let quota = read_quota(import, &mut pending).await;
@@ -275,14 +274,16 @@ async fn read_versioning(import: &Import) -> Outcome<Option<Versioning>> {
     Ok(Some(versioning))
 }
 
-/// Copies one setting. `old` is the document that the bucket has in the cluster, which may be the one that was imported.
+/// Copies one setting. `old` is the document that the bucket has in the cluster, and `recorded` is the hash of the one that was
+/// imported.
 async fn copy(
     import: &Import,
     keys: &KeyStore,
     (kind, name): (Kind, &str),
-    (old, is_imported): (Option<&str>, bool),
+    (old, recorded): (Option<&str>, &[u8]),
     pending: &mut Pending,
 ) -> Outcome {
+    let is_imported = recorded == hash(old).as_bytes();
     let new = match (kind, import.source.setting(name).await?) {
         (Kind::Acl, Some(body)) if parse_acl(&body)? == Acl::PublicRead => Some((
             PUBLIC_READ.to_owned(),
@@ -304,6 +305,9 @@ async fn copy(
                 false => "the source no longer has it, and --delete would remove it",
             };
             import.report.add(Finding::Gone, &subject(name), text);
+        } else if old.is_some() && !recorded.is_empty() {
+            let why = "the source no longer has it, but it may have been changed in Gabion, and stays as it is there";
+            return Err(Trouble::Refused(why.to_owned()));
         }
         return Ok(());
     };
