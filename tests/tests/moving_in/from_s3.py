@@ -326,9 +326,12 @@ def caution():
         source.delete_object(Bucket="swap", Key=key)
     for key in new:
         source.put_object(Bucket="swap", Key=key, Body=b"new")
-    run("swap", "--apply", "--quick", "--delete", "--final")
+    operator = ["--key-file", os.environ["OPERATOR_KEY"]]
+    run("swap", "--apply", "--quick", "--delete", "--final", *operator)
     assert [read("swap", key) for key in new] == [b"new"] * 2
-    assert "123456" in subprocess.check_output([os.environ["GABION"], "quota", "list", "-o", "json"], text=True)
+    assert "123456" in subprocess.check_output(
+        [os.environ["GABION"], "quota", "list", "-o", "json", *operator], text=True
+    )
 
     # Tags, holds and deletions in Gabion survive later runs, while the rest still follows the source.
     source.create_bucket(Bucket="ours", ObjectLockEnabledForBucket=True)

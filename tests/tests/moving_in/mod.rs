@@ -48,6 +48,7 @@ fn from_store(scenario: &str) {
     let variables = [
         format!("STORES={}", stores.join("conda/bin").display()),
         format!("SPARE_ADDRESS={}", cluster.spare_address(90)),
+        format!("OPERATOR_KEY={}", cluster.path().join("operator.key").display()),
         format!("GATEWAY={}", gateway.endpoint()),
         format!("GATEWAY_ID={}", gateway.key.id),
         format!("GATEWAY_SECRET={}", gateway.key.secret),
