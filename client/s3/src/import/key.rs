@@ -377,7 +377,8 @@ async fn synchronize(import: &Arc<Import>, object: &Object, listed: &[Listed], s
             object.bucket.remove_empty_parents(&removed).await?;
         }
     }
-    copied.and(if is_hidden { Err(unlisted()) } else { Ok(()) })
+    copied?;
+    if is_hidden { Err(unlisted()) } else { Ok(()) }
 }
 
 /// Copies the versions at the positions `missing` in `history`, and skips those that cannot be copied. Keeps `current` at the newest

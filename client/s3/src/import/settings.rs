@@ -151,7 +151,14 @@ pub(super) async fn begin(import: &mut Import, store: &Store) -> Outcome<Pending
         let recorded = records
             .as_ref()
             .and_then(|records| records.attribute(&record_name(name)));
-        let copied = copy(import, &keys, (kind, name), (old, recorded.unwrap_or_default()), &mut pending).await;
+        let copied = copy(
+            import,
+            &keys,
+            (kind, name),
+            (old, recorded.unwrap_or_default()),
+            &mut pending,
+        )
+        .await;
         report(import, name, copied)?;
     }
     let quota = read_quota(import, &mut pending).await;

@@ -61,7 +61,7 @@ impl Profile {
             configured.map_err(|why| Trouble::Refused(format!("the configured endpoint is invalid: {why}")))?;
         Ok(Self {
             endpoint: endpoint.cloned().or(configured),
-            region: region.or(profile.region()).unwrap_or(DEFAULT_REGION).to_owned(),
+            region: region.or_else(|| profile.region()).unwrap_or(DEFAULT_REGION).to_owned(),
             has_credential_process: profile.get("credential_process").is_some(),
         })
     }
