@@ -214,9 +214,7 @@ pub fn resume(cluster: &Cluster) {
     let upload = ["upload", "--resume", "--chunk-size", "1MiB", "-o", "json"];
     let outcome = cluster.gabion().args(upload).arg(&local).arg(path).run().ok();
     let kept = outcome.json()["files"][0]["kept_bytes"].as_u64();
-    // Below level 5, the stored bytes cannot be read back and compared, so they are sent again.
-    let can_compare = cluster.status().level >= level5::LEVEL;
-    assert_eq!(kept > Some(0), can_compare, "{there} bytes were stored: {outcome}");
+    assert!(kept > Some(0), "nothing was left of the {there} bytes: {outcome}");
     let read = cluster.gabion().args(["cat", path]).run().ok();
     assert!(read.stdout == whole, "{path} is not what was uploaded in two parts");
 }
