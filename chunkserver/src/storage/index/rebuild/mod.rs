@@ -45,7 +45,8 @@ pub(in crate::storage) fn rebuild(dir: &Path, pulse: &ProgressCounter) -> Result
         sync_dir(dir)?;
         rename(&dir.join(DIR_NAME), &work.join(REPLACED), [&work, dir])
     });
-    built.and(finish(dir))?;
+    let finished = finish(dir);
+    built.and(finished)?;
     tracing::warn!(dir = %dir.display(), "rebuilt the index; any replicas that it has lost will be repaired");
     Ok(())
 }
