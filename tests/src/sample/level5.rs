@@ -117,7 +117,8 @@ pub fn use_all(cluster: &Cluster, peer: &Cluster) {
     assert!(keys.contains("5000") || keys.contains("5,000"), "{keys}");
 
     gabion(cluster, "trash restore --parents /removed/private/file", b"");
-    assert_eq!(query_json(cluster, &["stat", "/removed/private"])["mode"], "0710");
+    let restored = query_json(cluster, &["stat", "/removed/private"]);
+    assert_eq!(restored["entries"][0]["mode"], "0710", "{restored}");
 
     let s3 = gateway(cluster);
     let key = Key {

@@ -33,6 +33,10 @@ pub fn fill(cluster: &Cluster, peer: &Cluster) {
 /// If anything fails.
 #[track_caller]
 pub fn use_all(cluster: &Cluster, peer: &Cluster) {
+    // An open upload asks for a retention of decades, so this is the step that the upgrade notes name.
+    if cluster.status().level > super::level5::LEVEL {
+        super::gabion(cluster, "admin config set cluster.max_retention 30000d --apply", b"");
+    }
     versions::use_all(cluster);
     buckets::use_all(cluster);
     snapshots::assert_locked(cluster);
