@@ -143,7 +143,7 @@ impl Handle {
 
     /// Returns the bytes of `range` for `thread`, or fewer at the end of the file.
     pub(crate) async fn read(&self, range: Range<u64>, thread: Option<u32>) -> Result<Bytes> {
-        let reader = self.reader(thread);
+        let (reader, _running) = (self.reader(thread), self.file.turns.run_request(range.start));
         if !self.is_direct {
             self.file.begin_read(reader);
         }
@@ -168,6 +168,10 @@ impl Handle {
             bytes = overlay.over(bytes);
         }
         let end = range.start + bytes.len() as u64;
+        if !self.is_direct && range.start > self.file.length() {
+            Box::pin(self.file.turns.await_requests_before(range.start)).await;
+            Box::pin(self.file.turns.await_threads()).await;
+        }
         if !self.is_direct
             && end < range.end
             && let Err(errno) = self.file.check_end(reader, range, end)

@@ -4,6 +4,9 @@
 //! attributes during the read. It also shows the zeros if the length grows before the reader has woken up. So a `read` call takes a
 //! *turn*, and news for the kernel waits for the turn to end.
 //!
+//! A short read also counts as news. One that begins beyond the end of the file makes the kernel take its offset for the length, and
+//! ignore the short read that has the true end. So such a read is refused if the kernel will repeat it, and waits for the others if not.
+//!
 //! FUSE does not report the end of a call. A turn therefore ends with the thread's next call on the file, or when the handle is released.
 //! Otherwise it ends after a time limit, provided that the thread is not still waiting for a processor.
 
@@ -47,6 +50,20 @@ pub(super) struct ReadTurns {
     turns: watch::Sender<HashMap<ReaderId, Turn>>,
     /// The reads that were refused since the kernel last got news of a truncation.
     refused: Mutex<Vec<Range<u64>>>,
+    /// The offsets of the requests that are being served.
+    running: watch::Sender<Vec<u64>>,
+}
+
+/// Marks the request at an offset as running, until it is dropped.
+pub(super) struct Running<'a>(&'a ReadTurns, u64);
+
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        self.0.running.send_modify(|offsets| {
+            let position = offsets.iter().position(|offset| *offset == self.1);
+            offsets.swap_remove(position.expect("a running request is listed"));
+        });
+    }
 }
 
 impl ReadTurns {
@@ -66,11 +83,28 @@ impl ReadTurns {
         previous.is_some_and(|turn| turn.is_undisturbed)
     }
 
-    /// Returns whether `reader` may get a short answer for `range`. If not, the kernel asks for those pages again, on behalf of any
-    /// reader that waits for them. That second request is undisturbed.
-    pub(super) fn admits_short_read(&self, reader: ReaderId, range: &Range<u64>) -> bool {
+    pub(super) fn run_request(&self, offset: u64) -> Running<'_> {
+        self.running.send_modify(|offsets| offsets.push(offset));
+        Running(self, offset)
+    }
+
+    /// Waits until no request that begins before `offset` is running.
+    pub(super) async fn await_requests_before(&self, offset: u64) {
+        let mut running = self.running.subscribe();
+        drop(
+            running
+                .wait_for(|offsets| offsets.iter().all(|other| *other >= offset))
+                .await,
+        );
+    }
+
+    /// Returns whether `reader` may get a short answer for `range` in a file of `length` bytes. If not, the kernel asks for those pages
+    /// again, one at a time, on behalf of any reader that waits for them. That second request is undisturbed.
+    pub(super) fn admits_short_read(&self, reader: ReaderId, range: &Range<u64>, length: u64) -> bool {
         let mut refused = self.refused.lock();
-        let is_admitted = self.begin(reader, true) || refused.iter().any(|pages| pages.contains(&range.start));
+        let is_undisturbed = self.begin(reader, true) || refused.iter().any(|pages| pages.contains(&range.start));
+        let is_read_ahead = range.end - range.start > rustix::param::page_size() as u64;
+        let is_admitted = is_undisturbed && !(is_read_ahead && range.start > length);
         if !is_admitted {
             refused.push(range.clone());
         }
@@ -126,6 +160,8 @@ impl ReadTurns {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
+
     use super::*;
 
     fn reader(thread: Option<u32>) -> ReaderId {
@@ -138,11 +174,24 @@ mod tests {
         let [early, waiting, late] = [1, 2, 3].map(Some).map(reader);
         turns.begin(early, false);
         turns.begin(late, true);
-        assert!(turns.admits_short_read(late, &(0..8192)));
-        assert!(!turns.admits_short_read(early, &(0..8192)));
-        assert!(turns.admits_short_read(waiting, &(4096..8192)));
+        assert!(turns.admits_short_read(late, &(0..8192), 5000));
+        assert!(!turns.admits_short_read(early, &(0..8192), 5000));
+        assert!(turns.admits_short_read(waiting, &(4096..8192), 5000));
         turns.end_thread(late.thread);
-        assert!(!turns.admits_short_read(late, &(8192..12288)));
+        assert!(!turns.admits_short_read(late, &(8192..12288), 9000));
+    }
+
+    #[test]
+    fn a_read_beyond_the_end_does_not_overtake_the_one_that_has_the_end() {
+        let (turns, page) = (ReadTurns::default(), rustix::param::page_size() as u64);
+        turns.begin(reader(None), true);
+        assert!(!turns.admits_short_read(reader(None), &(page..9 * page), 100));
+        assert!(turns.admits_short_read(reader(None), &(page..2 * page), 100));
+
+        let (first, _second) = (turns.run_request(0), turns.run_request(page));
+        assert_eq!(turns.await_requests_before(page).now_or_never(), None);
+        drop(first);
+        assert_eq!(turns.await_requests_before(page).now_or_never(), Some(()));
     }
 
     #[test]

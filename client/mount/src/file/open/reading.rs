@@ -53,7 +53,7 @@ impl OpenFile {
             // The truncation is newer than the turn, so other callers may have got the old length during this read.
             self.turns.begin(reader, false);
         }
-        if view.is_shrinking() && !self.turns.admits_short_read(reader, range) {
+        if view.is_shrinking() && !self.turns.admits_short_read(reader, range, view.length()) {
             return Err(Errno::ESTALE);
         }
         Ok(())
