@@ -36,6 +36,9 @@ pub const VERSION_MAX: u16 = Version::V1 as u16;
 /// The feature level of a new cluster, and the only one that the first release supports.
 pub const LEVEL_FIRST: u32 = 1;
 
+/// The feature level of the previous release, which is the lowest that this program works with.
+pub const LEVEL_MIN: u32 = 5;
+
 /// The highest feature level that this program supports. No command, changed outcome or order is used before every master
 /// and chunkserver supports it.
 pub const LEVEL_MAX: u32 = 6;
