@@ -11,9 +11,9 @@ use gabion_protocol::messages::master::{Allocation, FileTime};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::changes::{Changes, Stored};
-use crate::attributes::Update;
 use crate::context::Context;
 use crate::locks::{Author, Clients};
+use crate::posix::attributes::Update;
 use crate::write_back::SmallWrite;
 
 /// How long writes wait for more.

@@ -20,11 +20,11 @@ use super::batch::{Edit, EditOptions};
 use super::open::OpenFile;
 use super::read_turns::ReaderId;
 use super::write_flags::WriteFlags;
-use crate::callers::SystemCall;
-use crate::errors::{Errno, Result, by_inode};
-use crate::journal::format::{ALL_STORED, ParkedHandle, REPORTED_LOSS, Record, SavedHandle};
+use crate::file::space::Room;
+use crate::kernel::callers::SystemCall;
+use crate::lifecycle::journal::format::{ALL_STORED, ParkedHandle, REPORTED_LOSS, Record, SavedHandle};
 use crate::locks::Author;
-use crate::space::Room;
+use crate::posix::errors::{Errno, Result, by_inode};
 
 /// How often a read begins again because another client has changed the file under it.
 const READ_ATTEMPTS: usize = 8;

@@ -20,6 +20,7 @@ mod handle_counts;
 mod open;
 mod read_turns;
 mod reader;
+pub(crate) mod space;
 mod view;
 mod write_flags;
 

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
-use crate::callers::until_scheduled;
+use crate::kernel::callers::until_scheduled;
 
 /// How long a reader may delay others after its last request.
 const TURN_MAX: Duration = Duration::from_millis(250);

@@ -1,4 +1,4 @@
-//! What an open file looks like on this machine: the [cache](crate::cache)'s answer, together with the edits that it lacks.
+//! What an open file looks like on this machine: the [cache](crate::cache::metadata)'s answer, together with the edits that it lacks.
 //!
 //! The view decides nothing about answers. It follows the cache, and works out what each new answer means for the kernel. The
 //! kernel's pages already have this machine's edits. They are stale if another client has changed the file, which shows in a
@@ -11,10 +11,10 @@ use gabion_client::Metadata;
 use gabion_protocol::messages::master::FileTime;
 
 use super::batch::Edit;
-use crate::attributes::{Stat, Update};
-use crate::cache::{Answer, is_older};
-use crate::nodes::Node;
-use crate::times::Times;
+use crate::cache::metadata::{Answer, is_older};
+use crate::posix::attributes::{Stat, Update};
+use crate::posix::nodes::Node;
+use crate::posix::times::Times;
 
 /// How long the kernel is assumed to need for taking a shorter length. It silently ignores answers that overlap with others.
 const SHRINKING: Duration = Duration::from_secs(1);
@@ -336,7 +336,7 @@ impl View {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cache::tests::{answer, file};
+    use crate::cache::metadata::tests::{answer, file};
 
     /// Returns the view of a file whose pages the kernel has.
     fn opened(generation: u32, length: u64) -> View {

@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use nix::libc::SYS_pwritev2;
 
-use crate::callers::SystemCall;
+use crate::kernel::callers::SystemCall;
 
 const RWF_APPEND: u64 = 0x10;
 const RWF_NOAPPEND: u64 = 0x20;

@@ -8,11 +8,11 @@ use gabion_protocol::permissions::{
 };
 
 use super::tables::Filesystem;
-use crate::attributes::{Stat, Update};
-use crate::callers::Caller;
-use crate::errors::{Errno, Result};
-use crate::nodes::Node;
-use crate::owners;
+use crate::kernel::callers::Caller;
+use crate::posix::attributes::{Stat, Update};
+use crate::posix::errors::{Errno, Result};
+use crate::posix::nodes::Node;
+use crate::posix::owners;
 
 /// One of the two ACLs of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -10,12 +10,12 @@ use gabion_protocol::messages::master::Allocation;
 
 use super::removal::ATTEMPTS;
 use super::tables::Filesystem;
-use crate::attributes::{Stat, Update};
-use crate::callers::Caller;
-use crate::errors::{Errno, Result};
+use crate::file::space;
 use crate::file::{Edit, EditOptions, Handle, OpenFile};
+use crate::kernel::callers::Caller;
 use crate::locks::Author;
-use crate::space;
+use crate::posix::attributes::{Stat, Update};
+use crate::posix::errors::{Errno, Result};
 
 /// How long a write waits for memory before all buffers are flushed for it.
 const PATIENCE: Duration = Duration::from_millis(20);

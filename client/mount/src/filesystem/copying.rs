@@ -9,10 +9,10 @@ use gabion_client::ErrorCode;
 use gabion_protocol::messages::master::{EditAction, FileHandle, SharedRange};
 
 use super::tables::Filesystem;
-use crate::attributes::Update;
 use crate::context::Change;
-use crate::errors::{Errno, Result, by_inode};
 use crate::file::Handle;
+use crate::posix::attributes::Update;
+use crate::posix::errors::{Errno, Result, by_inode};
 
 /// A shorter range is shared only if it is a whole file. Otherwise it would fragment the target, and cost a command that a
 /// buffered write saves.

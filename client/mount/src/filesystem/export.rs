@@ -6,9 +6,9 @@ use std::time::Instant;
 use gabion_client::{AttributeFilter, Ino};
 
 use super::tables::Filesystem;
-use crate::attributes::Stat;
-use crate::errors::{Errno, Result};
-use crate::nodes::{Node, ROOT};
+use crate::posix::attributes::Stat;
+use crate::posix::errors::{Errno, Result};
+use crate::posix::nodes::{Node, ROOT};
 
 impl Filesystem {
     /// Looks up a node that the kernel has forgotten. Fails with `ESTALE` if it was removed, or is in a snapshot.

@@ -5,10 +5,10 @@ use gabion_protocol::Feature;
 use gabion_protocol::permissions::is_shown_by_mounts;
 
 use super::tables::Filesystem;
-use crate::attributes::Update;
-use crate::callers::Caller;
-use crate::errors::{Errno, Result};
-use crate::nodes::{Node, ROOT};
+use crate::kernel::callers::Caller;
+use crate::posix::attributes::Update;
+use crate::posix::errors::{Errno, Result};
+use crate::posix::nodes::{Node, ROOT};
 
 impl Filesystem {
     /// Returns `node` with all the attributes that programs can use, if a lease covers them.

@@ -1,4 +1,4 @@
-//! Fetches the small files that [`crate::files_ahead`] expects a program to read next.
+//! Fetches the small files that [`crate::cache::files_ahead`] expects a program to read next.
 
 use std::sync::Arc;
 
@@ -8,9 +8,9 @@ use gabion_protocol::limits::SMALL_CHUNK_BYTES;
 use super::tables::Filesystem;
 use crate::context::Context;
 use crate::file::OpenFile;
-use crate::nodes::Place;
+use crate::posix::nodes::Place;
 
-/// Returns whether [`crate::recent_content`] would keep the content of `entry`.
+/// Returns whether [`crate::cache::recent_content`] would keep the content of `entry`.
 fn is_small_file(entry: &Entry) -> bool {
     entry.kind == EntryKind::File && (1..=SMALL_CHUNK_BYTES).contains(&entry.length) && entry.known_crc().is_some()
 }

@@ -1,5 +1,5 @@
 //! Reading directories. Each page is asked for by the name before it, so entries that come and go meanwhile make no
-//! other one appear twice or not at all. [`crate::positions`] explains how the kernel says where it continues.
+//! other one appear twice or not at all. [`crate::posix::positions`] explains how the kernel says where it continues.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -9,12 +9,12 @@ use gabion_protocol::Feature;
 use gabion_protocol::limits::LIST_PAGE_MAX;
 
 use super::tables::{Filesystem, Listing, Page};
-use crate::attributes::Stat;
-use crate::callers::Caller;
-use crate::errors::{Errno, Result, by_inode};
-use crate::journal::format::{Record, SavedListing};
-use crate::nodes::{Node, Place};
-use crate::positions::{FIRST, Width};
+use crate::kernel::callers::Caller;
+use crate::lifecycle::journal::format::{Record, SavedListing};
+use crate::posix::attributes::Stat;
+use crate::posix::errors::{Errno, Result, by_inode};
+use crate::posix::nodes::{Node, Place};
+use crate::posix::positions::{FIRST, Width};
 
 /// How many leased entries a new handle takes that continues a listing.
 const RESUMED_ENTRIES: usize = 256;

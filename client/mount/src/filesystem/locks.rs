@@ -7,11 +7,11 @@ use gabion_protocol::locks::{LockClass, LockRange, LockTarget};
 use nix::libc;
 
 use super::tables::Filesystem;
-use crate::callers::{Caller, SystemCall};
-use crate::errors::{Errno, Result, by_inode};
 use crate::file::OpenFile;
-use crate::journal::format::Record;
+use crate::kernel::callers::{Caller, SystemCall};
+use crate::lifecycle::journal::format::Record;
 use crate::locks::{LockCall, shared_memory};
+use crate::posix::errors::{Errno, Result, by_inode};
 
 impl Filesystem {
     /// Locks a range of `file`. If someone else is in the way, it `waits` or fails with `EAGAIN`.

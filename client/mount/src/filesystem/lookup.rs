@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 use gabion_client::Metadata;
 
 use super::tables::Filesystem;
-use crate::attributes::Stat;
-use crate::callers::Caller;
-use crate::errors::Result;
-use crate::nodes::{Node, Place};
+use crate::kernel::callers::Caller;
+use crate::posix::attributes::Stat;
+use crate::posix::errors::Result;
+use crate::posix::nodes::{Node, Place};
 
 /// How long a lookup waits for the kernel to drop the old name of a directory. The request itself may hold the lock that this needs.
 const DROP_NAME_TIMEOUT: Duration = Duration::from_millis(100);

@@ -8,14 +8,14 @@ use gabion_protocol::messages::master::{EditAction, OwnRights};
 use nix::fcntl::OFlag;
 
 use super::tables::Filesystem;
-use crate::attributes::{Stat, Update};
-use crate::cache::Cache;
-use crate::callers::Caller;
+use crate::cache::metadata::Cache;
 use crate::context::Change;
-use crate::errors::{Errno, Result, by_inode};
 use crate::file::{Edit, EditOptions, ReaderId};
+use crate::kernel::callers::Caller;
 use crate::locks::Author;
-use crate::nodes::{Node, ROOT};
+use crate::posix::attributes::{Stat, Update};
+use crate::posix::errors::{Errno, Result, by_inode};
+use crate::posix::nodes::{Node, ROOT};
 
 impl Filesystem {
     /// Returns the attributes of `node` for the kernel, which asks for them before a read or on behalf of a program.

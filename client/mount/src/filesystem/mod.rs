@@ -47,6 +47,7 @@ mod retries;
 mod room;
 mod sticky;
 mod tables;
+pub(crate) mod whiteout;
 
 pub(crate) use copying::RangeCopy;
 pub(crate) use names::new_file;

@@ -8,11 +8,11 @@ use gabion_protocol::messages::master::{EditAction, Mutated};
 use gabion_protocol::permissions::SETGID;
 
 use super::tables::Filesystem;
-use crate::attributes::{Stat, Update};
 use crate::context::Change;
-use crate::errors::{Errno, Result, by_name};
 use crate::locks::Author;
-use crate::nodes::{Node, Place};
+use crate::posix::attributes::{Stat, Update};
+use crate::posix::errors::{Errno, Result, by_name};
+use crate::posix::nodes::{Node, Place};
 
 /// Returns the action that creates an empty file.
 pub(crate) fn new_file(mode: u32) -> EditAction {

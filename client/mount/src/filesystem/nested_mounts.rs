@@ -7,10 +7,10 @@ use gabion_client::name_encoding;
 use gabion_client::{AttributeFilter, Right};
 
 use super::tables::Filesystem;
-use crate::callers::Caller;
-use crate::errors::Errno;
-use crate::kernel;
-use crate::nodes::{Node, ROOT};
+use crate::kernel::callers::Caller;
+use crate::kernel::notices as kernel;
+use crate::posix::errors::Errno;
+use crate::posix::nodes::{Node, ROOT};
 
 impl Filesystem {
     /// Returns the error for a lookup that the masters have answered with `errno`.

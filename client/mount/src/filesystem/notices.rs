@@ -7,7 +7,7 @@ use std::sync::Arc;
 use gabion_protocol::messages::master::Notices;
 
 use super::tables::Filesystem;
-use crate::nodes::Node;
+use crate::posix::nodes::Node;
 
 impl Filesystem {
     /// Acts as if there were a notice about every file.

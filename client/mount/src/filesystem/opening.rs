@@ -17,11 +17,11 @@ use nix::fcntl::OFlag;
 use super::names::new_file;
 use super::removal::ATTEMPTS;
 use super::tables::Filesystem;
-use crate::attributes::Stat;
-use crate::callers::{Caller, CallerId, Rival};
-use crate::errors::{Errno, Result, by_inode};
 use crate::file::{Edit, EditOptions, Handle};
-use crate::nodes::Node;
+use crate::kernel::callers::{Caller, CallerId, Rival};
+use crate::posix::attributes::Stat;
+use crate::posix::errors::{Errno, Result, by_inode};
+use crate::posix::nodes::Node;
 
 /// A request to open a file, and to create it if it is missing.
 #[derive(Debug, Clone, Copy)]

@@ -9,11 +9,11 @@ use gabion_client::{Ino, Precondition};
 use gabion_protocol::messages::master::EditAction;
 
 use super::tables::Filesystem;
-use crate::callers::Caller;
 use crate::context::Change;
-use crate::errors::{Errno, Result};
+use crate::kernel::callers::Caller;
 use crate::locks::Author;
-use crate::nodes::{Node, Place};
+use crate::posix::errors::{Errno, Result};
+use crate::posix::nodes::{Node, Place};
 
 /// How often a call begins again because other clients have put something else under its name.
 pub(super) const ATTEMPTS: usize = 64;

@@ -9,11 +9,11 @@ use gabion_protocol::messages::master::{Edit, EditAction, Mutated};
 use super::names::new_file;
 use super::removal::ATTEMPTS;
 use super::tables::Filesystem;
-use crate::callers::Caller;
 use crate::context::Change;
-use crate::errors::{Errno, Result, by_name};
+use crate::kernel::callers::Caller;
 use crate::locks::{Author, Clients};
-use crate::nodes::{Node, Place};
+use crate::posix::errors::{Errno, Result, by_name};
+use crate::posix::nodes::{Node, Place};
 
 impl Filesystem {
     /// Gives an entry another directory and name. If `whiteout` has a user and a group, a whiteout of theirs takes the old name.

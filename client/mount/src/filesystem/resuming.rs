@@ -4,10 +4,10 @@ use futures_util::future::join_all;
 use gabion_client::HolderId;
 
 use super::tables::{Filesystem, Listing};
-use crate::errors::{Result, by_inode};
 use crate::file::{Handle, OpenFile};
-use crate::journal::format::{Parked, ParkedLocks, Record, Saved};
-use crate::nodes::Node;
+use crate::lifecycle::journal::format::{Parked, ParkedLocks, Record, Saved};
+use crate::posix::errors::{Result, by_inode};
+use crate::posix::nodes::Node;
 
 impl Filesystem {
     /// Stores everything that is buffered or queued by now. A file whose writes fail reports that to its writers.

@@ -11,10 +11,10 @@ use gabion_protocol::messages::master::TrashRef;
 use gabion_protocol::permissions::Permissions;
 
 use super::tables::Filesystem;
-use crate::attributes::Stat;
-use crate::callers::{Caller, Retry};
-use crate::errors::{Errno, Result, by_name};
-use crate::nodes::Node;
+use crate::kernel::callers::{Caller, Retry};
+use crate::posix::attributes::Stat;
+use crate::posix::errors::{Errno, Result, by_name};
+use crate::posix::nodes::Node;
 
 impl Filesystem {
     /// Ends an attempt of `caller` on `node`. Returns its lookup if it has failed with `ESTALE`, and may be the last one.

@@ -3,8 +3,8 @@
 use gabion_client::{FsPath, QuotaReport};
 
 use super::tables::Filesystem;
-use crate::errors::{Result, by_inode};
-use crate::nodes::{Node, ROOT};
+use crate::posix::errors::{Result, by_inode};
+use crate::posix::nodes::{Node, ROOT};
 
 /// The number of further files that is shown where no quota limits it.
 const FILES_FREE: u64 = 1 << 31;

@@ -7,9 +7,9 @@ use gabion_client::Ino;
 use gabion_protocol::permissions::STICKY;
 
 use super::tables::Filesystem;
-use crate::callers::Caller;
-use crate::errors::{Errno, Result};
-use crate::nodes::Node;
+use crate::kernel::callers::Caller;
+use crate::posix::errors::{Errno, Result};
+use crate::posix::nodes::Node;
 
 impl Filesystem {
     /// Returns whether `directory` protects the entries of other users from `caller`.

@@ -10,11 +10,11 @@ use gabion_client::MetadataPage;
 use parking_lot::Mutex;
 use tokio::sync::{RwLock, watch};
 
-use crate::callers::{Caller, CallerId, Calls};
 use crate::context::Context;
-use crate::errors::{Errno, Result, by_inode};
 use crate::file::{Handle, OpenFile, OpenFiles};
-use crate::nodes::Node;
+use crate::kernel::callers::{Caller, CallerId, Calls};
+use crate::posix::errors::{Errno, Result, by_inode};
+use crate::posix::nodes::Node;
 
 /// Time between two looks at all handles.
 const SWEEP: Duration = Duration::from_millis(500);

@@ -8,8 +8,8 @@ use gabion_protocol::locks::{LockClass, LockRange, LockTarget};
 
 use super::grants::Growth;
 use super::state::{LockCall, Locks, Registration, Signals, State};
-use crate::errors::{Errno, Result};
-use crate::journal::format::Record;
+use crate::lifecycle::journal::format::Record;
+use crate::posix::errors::{Errno, Result};
 
 /// The outcome of an attempt to lock a range without asking the masters.
 #[derive(Debug)]

@@ -11,7 +11,7 @@ use tokio::time::{timeout, timeout_at};
 
 use super::losses::Author;
 use super::state::{Clients, Locks, RELEASE_TIMEOUT, Registration, State};
-use crate::errors::{Errno, Result};
+use crate::posix::errors::{Errno, Result};
 
 impl Locks {
     /// Admits a change of names by `user`. Fails with `EIO` while the user has a handle that has lost an exclusive lock.

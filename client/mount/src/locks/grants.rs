@@ -15,8 +15,8 @@ use tokio::time::{timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::state::{Clients, Locks, RELEASE_TIMEOUT, Registration, Signals, State, TargetLocks};
-use crate::errors::{Errno, Result, by_inode};
-use crate::journal::format::Record;
+use crate::lifecycle::journal::format::Record;
+use crate::posix::errors::{Errno, Result, by_inode};
 
 /// How long a grant is kept after its last lock has ended.
 const IDLE_MAX: Duration = Duration::from_secs(1);

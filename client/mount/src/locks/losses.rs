@@ -13,7 +13,7 @@ use std::time::Instant;
 use gabion_client::Ino;
 
 use super::table::Locker;
-use crate::journal::format::ONLY_SHARED;
+use crate::lifecycle::journal::format::ONLY_SHARED;
 
 /// A user's changes to one file, or else all of that user's changes.
 type Scope = (u32, Option<Ino>);

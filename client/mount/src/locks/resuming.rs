@@ -10,7 +10,7 @@ use super::grants::close;
 use super::losses::Losses;
 use super::state::{Locks, State, TargetLocks};
 use super::table::Table;
-use crate::journal::format::{ONLY_SHARED, ParkedLocks, ParkedTarget, Record};
+use crate::lifecycle::journal::format::{ONLY_SHARED, ParkedLocks, ParkedTarget, Record};
 
 impl Locks {
     /// Records in the journal which of `handles` have no lock on `file`, and which have only shared ones.

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use super::losses::{Losses, LostLock};
 use super::shared_memory::CONNECTION_LOCKS;
 use super::table::{Locker, Table};
-use crate::journal::Journal;
+use crate::lifecycle::journal::Journal;
 
 /// How long a handle is given to be released after one of its descriptors was closed. The kernel sends the release in the
 /// background, so a program's next call may overtake it.

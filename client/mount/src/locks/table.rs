@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use gabion_protocol::locks::{LOCK_END, LockRange, LockRanges};
 
-use crate::journal::format::ParkedLock;
+use crate::lifecycle::journal::format::ParkedLock;
 
 /// Who takes a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use gabion_client::terminal::Failure;
 use gabion_protocol::output::note;
 
 use super::args::Arguments;
-use crate::mount_table::{leads_into, resolve};
+use crate::lifecycle::mount_table::{leads_into, resolve};
 
 /// A default log of this size is set aside at the next start.
 const BYTES_MAX: u64 = 10 << 20;

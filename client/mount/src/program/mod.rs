@@ -20,10 +20,10 @@ use gabion_protocol::{process, service};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::keeper::{self, Keeper};
-use crate::mount_table::{check, device_number, remount, unmount};
-use crate::serve::{Connected, Stop};
-use crate::watcher;
+use crate::lifecycle::keeper::{self, Keeper};
+use crate::lifecycle::mount_table::{check, device_number, remount, unmount};
+use crate::lifecycle::serve::{Connected, Stop};
+use crate::lifecycle::watcher;
 use args::Arguments;
 use log::Log;
 use own_files::OwnFiles;

@@ -6,7 +6,7 @@ use std::path::Path;
 use gabion_client::terminal::Failure;
 use gabion_protocol::output::note;
 
-use crate::mount_table::{Condition, condition, leads_into};
+use crate::lifecycle::mount_table::{Condition, condition, leads_into};
 
 #[derive(Debug)]
 pub(super) struct OwnFiles<'a> {

@@ -11,7 +11,7 @@ use super::prediction::{Demand, Obstacle, SmallWrite, plain};
 use super::queue::{CHANGES_MAX, Item};
 use super::state::{Room, State, WriteBack};
 use super::tree::{Concerned, Tree, entries_of, removed_by};
-use crate::journal::format::Record;
+use crate::lifecycle::journal::format::Record;
 use crate::locks::Author;
 
 /// The most questions that one change asks in order to be queued.

@@ -10,7 +10,7 @@ use gabion_protocol::limits::{BACKLOG_INODES_MAX, HOLDER_DELEGATIONS_MAX};
 use tokio::time::{sleep, sleep_until};
 
 use super::state::{State, WriteBack};
-use crate::journal::format::Record;
+use crate::lifecycle::journal::format::Record;
 use crate::locks::Registration;
 
 /// How long a delegation is kept after its last change.

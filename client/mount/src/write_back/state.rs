@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 use super::policy::Policy;
 use super::queue::{BYTES_MAX, Queue};
 use super::tree::Tree;
-use crate::journal::format::Record;
+use crate::lifecycle::journal::format::Record;
 use crate::locks::{Locks, Registration};
 
 /// The write-back of a mount.

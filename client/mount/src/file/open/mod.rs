@@ -26,14 +26,14 @@ use super::handle_counts::HandleCounts;
 use super::read_turns::{ReadTurns, ReaderId};
 use super::reader::Reader;
 use super::view::View;
-use crate::attributes::{Stat, Update};
-use crate::cache::Answer;
+use crate::cache::metadata::Answer;
 use crate::context::Context;
-use crate::errors::{Errno, Result, by_inode};
-use crate::journal::format::Record;
-use crate::kernel;
+use crate::kernel::notices as kernel;
+use crate::lifecycle::journal::format::Record;
 use crate::locks::Author;
-use crate::nodes::{Node, Place};
+use crate::posix::attributes::{Stat, Update};
+use crate::posix::errors::{Errno, Result, by_inode};
+use crate::posix::nodes::{Node, Place};
 
 /// The files that have a handle, or a batch on its way.
 #[derive(Debug, Default)]

@@ -10,11 +10,11 @@ use gabion_client::buffered::Overlay;
 use gabion_client::{ErrorCode, FileReader};
 
 use super::{Flight, OpenFile, outcome};
-use crate::errors::{Errno, Result, by_inode};
+use crate::cache::recent_content::{Content, Version};
 use crate::file::batch::Batch;
 use crate::file::read_turns::ReaderId;
 use crate::file::reader::Reader;
-use crate::recent_content::{Content, Version};
+use crate::posix::errors::{Errno, Result, by_inode};
 
 impl OpenFile {
     /// Returns the edits of `range` that are not sent yet, once all its other edits are stored. Fails if they cannot be.

@@ -8,10 +8,10 @@ use gabion_protocol::messages::master::{Edit, EditAction};
 
 use super::{OpenFile, OpenFiles};
 use crate::context::Context;
-use crate::errors::{Errno, Result};
 use crate::file::view::View;
-use crate::journal::format::ParkedFile;
-use crate::nodes::Node;
+use crate::lifecycle::journal::format::ParkedFile;
+use crate::posix::errors::{Errno, Result};
+use crate::posix::nodes::Node;
 
 impl OpenFiles {
     /// Returns a file that a predecessor has `opened`. The first request for it asks the masters how it looks now.

@@ -10,13 +10,13 @@ use gabion_protocol::limits::SMALL_CHUNK_BYTES;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{Done, Flight, OpenFile, State, outcome};
-use crate::attributes::Update;
-use crate::errors::{Errno, Result, by_inode};
 use crate::file::batch::{Batch, Edit, EditOptions};
 use crate::file::changes::Stored;
+use crate::file::space::{Demand, Room};
 use crate::locks::{Author, Clients};
-use crate::space::{Demand, Room};
-use crate::times::{SeenTimes, Times};
+use crate::posix::attributes::Update;
+use crate::posix::errors::{Errno, Result, by_inode};
+use crate::posix::times::{SeenTimes, Times};
 use crate::write_back::WriteBack;
 
 /// Full batches of one file on their way: one is pushed while the other is synced.
