@@ -8,7 +8,7 @@ use gabion_protocol::config::Span;
 use gabion_protocol::messages::master::{DirectoryPolicy, ErasureUsage};
 use serde::Serialize;
 
-use crate::args::erasure::{Erasure, ErasureClear, ErasureDecode, ErasureSet, ErasureStatus};
+use crate::args::space::erasure::{Erasure, ErasureClear, ErasureDecode, ErasureSet, ErasureStatus};
 use crate::context::Context;
 use crate::print::print_text;
 

@@ -7,7 +7,7 @@ use gabion_protocol::messages::master::{StorageDirectory, StorageUsage};
 use gabion_protocol::{ErrorCode, StoragePolicy};
 use serde::Serialize;
 
-use crate::args::storage::{Storage, StorageClear, StorageSet, StorageStatus};
+use crate::args::space::storage::{Storage, StorageClear, StorageSet, StorageStatus};
 use crate::context::Context;
 use crate::print::print_text;
 

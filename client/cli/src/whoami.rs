@@ -5,7 +5,7 @@ use gabion_protocol::access::DirectoryGrant;
 use gabion_protocol::keys::Role;
 use serde::Serialize;
 
-use crate::args::access::Whoami;
+use crate::args::admin::access::Whoami;
 use crate::context::Context;
 use crate::print::print_record;
 

@@ -14,7 +14,7 @@ use gabion_protocol::messages::master::{AuditAction, AuditGap, AuditQuery, Audit
 use gabion_protocol::output::note;
 use serde::Serialize;
 
-use crate::args::access::Audit;
+use crate::args::admin::access::Audit;
 use crate::context::Context;
 
 /// Time between two requests for new records.

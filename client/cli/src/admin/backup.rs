@@ -4,7 +4,7 @@ use gabion_client::procedures::backup;
 use gabion_client::terminal::{Failure, Format, text};
 use serde::Serialize;
 
-use crate::args::recovery::BackupCreate;
+use crate::args::admin::recovery::BackupCreate;
 use crate::context::Context;
 use crate::print::print_json;
 

@@ -5,7 +5,8 @@ use gabion_client::terminal::{Columns, Failure, Table, or_dash, text};
 use gabion_protocol::messages::master::{BalancePlan, ServerFill, ServerMoves};
 use serde::Serialize;
 
-use crate::args::{PrintingSizes, balance as args};
+use crate::args::PrintingSizes;
+use crate::args::admin::balance as args;
 use crate::context::Context;
 use crate::print::print_record;
 use crate::records::health_name;

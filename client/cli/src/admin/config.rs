@@ -4,7 +4,7 @@ use gabion_client::terminal::{Columns, Failure, Format};
 use gabion_client::{SettingInfo, SettingMutability, SettingSource};
 use serde::Serialize;
 
-use crate::args::config::{Config, ConfigGet};
+use crate::args::admin::config::{Config, ConfigGet};
 use crate::context::Context;
 use crate::print::{print_json, print_record};
 

@@ -7,7 +7,7 @@ use gabion_protocol::health::{Event, EventsFrom};
 use gabion_protocol::output::note;
 use serde::Serialize;
 
-use crate::args::health::Events;
+use crate::args::admin::health::Events;
 use crate::context::Context;
 use crate::print::Named;
 

@@ -6,7 +6,7 @@ use gabion_client::terminal::{Failure, Output};
 use gabion_protocol::health::checks::{EXIT_WARNING, NO_LEADER};
 use gabion_protocol::health::{Check, HealthRecord, Overview, Severity, render};
 
-use crate::args::health::{Health, Muting};
+use crate::args::admin::health::{Health, Muting};
 use crate::context::Context;
 use crate::print::print_text;
 

@@ -5,7 +5,7 @@ use gabion_client::{HolderId, HolderInfo, Role};
 use gabion_protocol::text::count;
 use serde::Serialize;
 
-use crate::args::holder::{Holder, HolderEvict, HolderList};
+use crate::args::admin::holder::{Holder, HolderEvict, HolderList};
 use crate::context::Context;
 use crate::print::{Named, print_json, print_list};
 

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::lookup::find_server;
 use crate::args::Printing;
-use crate::args::inventory::InventoryAccept;
+use crate::args::admin::inventory::InventoryAccept;
 use crate::context::Context;
 use crate::print::print_table;
 

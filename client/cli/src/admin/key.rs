@@ -11,7 +11,7 @@ use gabion_protocol::keys::{Identity, Role};
 use gabion_protocol::messages::master::{DefaultAccess, KeyChange, KeyInfo, KeyPlan, KeyUse};
 use serde::Serialize;
 
-use crate::args::access::{Applying, Key};
+use crate::args::admin::access::{Applying, Key};
 use crate::context::Context;
 use crate::print::print_json;
 

@@ -8,7 +8,7 @@ use gabion_protocol::output::note;
 use gabion_protocol::text::printable;
 use serde::Serialize;
 
-use crate::args::access::KeyLimitChange;
+use crate::args::admin::access::KeyLimitChange;
 use crate::context::Context;
 use crate::print::{Named, print_json, print_list};
 

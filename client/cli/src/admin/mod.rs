@@ -34,10 +34,10 @@ mod upgrade;
 use futures_util::future::LocalBoxFuture;
 use gabion_client::terminal::Failure;
 
-use crate::args::balance::Balance;
-use crate::args::inventory::Inventory;
-use crate::args::recovery::{Backup, Restore};
-use crate::args::upgrade::Upgrade;
+use crate::args::admin::balance::Balance;
+use crate::args::admin::inventory::Inventory;
+use crate::args::admin::recovery::{Backup, Restore};
+use crate::args::admin::upgrade::Upgrade;
 use crate::args::{Admin, Chunk, Disk, Raft, Scrub, Server};
 use crate::context::Context;
 

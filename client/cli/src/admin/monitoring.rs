@@ -13,7 +13,7 @@ use gabion_protocol::http_port;
 use gabion_protocol::messages::master::Status;
 use serde_json::{Value, json};
 
-use crate::args::monitoring::Monitoring;
+use crate::args::admin::monitoring::Monitoring;
 use crate::context::Context;
 
 pub(super) async fn run(context: &Context, args: Monitoring) -> Result<(), Failure> {

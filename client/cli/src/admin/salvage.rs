@@ -6,7 +6,7 @@ use gabion_protocol::ErrorCode;
 use gabion_protocol::output::note;
 
 use crate::args::PrintingSizes;
-use crate::args::salvage::Salvage;
+use crate::args::admin::salvage::Salvage;
 use crate::context::Context;
 use crate::each::finish;
 use crate::print::print_json;

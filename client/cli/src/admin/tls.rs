@@ -7,8 +7,8 @@ use gabion_client::{PlainKey, TlsMode};
 use gabion_protocol::text::rough_span;
 use serde::Serialize;
 
-use crate::args::access::Applying;
-use crate::args::tls::Tls;
+use crate::args::admin::access::Applying;
+use crate::args::admin::tls::Tls;
 use crate::context::Context;
 use crate::print::{print_json, print_record};
 

@@ -6,8 +6,9 @@ use gabion_client::procedures::upgrade::{self, Readiness, State, Status};
 use gabion_client::terminal::{Columns, Failure, or_dash, text};
 
 use super::next_step;
-use crate::args::access::Applying;
-use crate::args::{Printing, upgrade as args};
+use crate::args::Printing;
+use crate::args::admin::access::Applying;
+use crate::args::admin::upgrade as args;
 use crate::context::Context;
 use crate::print::{print_json, print_text};
 

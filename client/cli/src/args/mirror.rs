@@ -9,7 +9,7 @@ use gabion_protocol::FsPath;
 use gabion_protocol::config::{Size, Span};
 
 use super::common::{Printing, remote_path};
-use super::transfer::rate;
+use super::files::transfer::rate;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Mirror {

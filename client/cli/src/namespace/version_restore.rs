@@ -10,7 +10,7 @@ use gabion_protocol::output::note;
 use gabion_protocol::permissions::Permissions;
 
 use super::versions::{newest_version, versioned_directory};
-use crate::args::versions::Restore;
+use crate::args::history::versions::Restore;
 use crate::context::{Context, is_absent};
 use crate::each::finish;
 

@@ -11,7 +11,7 @@ use gabion_client::versions::{
 use gabion_client::{AttributeFilter, ChangeOptions, ErrorCode, FsPath, Ino, KeyQuery};
 use serde::Serialize;
 
-use crate::args::versions::{Chosen, Enable, List, Remove, Status, Versions};
+use crate::args::history::versions::{Chosen, Enable, List, Remove, Status, Versions};
 use crate::context::{Context, is_absent};
 use crate::each::finish;
 use crate::print::{Named, print_text};

@@ -24,7 +24,7 @@ use gabion_protocol::{ClusterId, ErrorCode, durable};
 use self::notification::Notification;
 use self::tracker::{Moment, Tracker};
 use self::webhook::Webhook;
-use crate::args::notify::Notify;
+use crate::args::admin::notify::Notify;
 use crate::context::Context;
 
 /// The longest time between two requests for the cluster's health.
