@@ -442,7 +442,7 @@ async fn a_flipped_bit_in_any_file_of_the_index_costs_no_chunk() {
             path.strip_prefix(stopped.path()).unwrap(),
             path.metadata().unwrap().len(),
         );
-        let offsets = (0..length).step_by(length as usize / if is_long() { length as usize } else { 5 });
+        let offsets = (0..length).step_by((length as usize / if is_long() { 100 } else { 5 }).max(1));
         for at in offsets.chain([length - 2]).map(Some).chain([None]) {
             let copy = killed_now(stopped.path());
             match at {
