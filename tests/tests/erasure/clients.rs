@@ -93,6 +93,10 @@ fn a_confined_key_reads_a_degraded_file_over_tls() {
         !listed.contains("parity"),
         "a confined key sees only what its files consist of: {listed}"
     );
+    let verify = confined.tool(&cluster.program("gabion-verify"));
+    let verified = verify.args(["replicas", "/cold"]).run();
+    assert_ne!(verified.code(), 0, "{verified}");
+    assert!(verified.text().contains("its parity was not checked"), "{verified}");
 
     servers(&cluster, "/cold/file")[1..3]
         .iter()

@@ -195,8 +195,13 @@ fn the_session_and_the_chunks_of_another_key_cannot_be_used() {
     bob.command(append("/teams/b/f")).unwrap();
 
     // The checksum of a chunk can give away a small file.
-    let chunk = Query::Chunk { chunk: grant.chunk };
-    assert_eq!(code(ann.query(None, chunk)), ErrorCode::WrongRole);
+    let chunk = grant.chunk;
+    assert_eq!(code(ann.query(None, Query::Chunk { chunk })), ErrorCode::WrongRole);
+    // Even a key that may read every file must not get at the bytes that no file shows.
+    operate(&cluster, "admin key grant ann / --write --apply");
+    for query in [Query::Chunk { chunk }, Query::Stripe { chunk }] {
+        assert_eq!(code(ann.query(None, query)), ErrorCode::WrongRole);
+    }
     cluster.assert_masters_agree();
 }
 

@@ -151,7 +151,7 @@ impl Operator {
     /// Returns the stripe that `chunk` has, or of which it is a shard.
     ///
     /// # Errors
-    /// A refusal if the key may not read every file, and any error of reaching the masters ([`Error`]).
+    /// A refusal if the key does not manage `/`, and any error of reaching the masters ([`Error`]).
     pub async fn stripe(&self, chunk: ChunkId) -> Result<Option<StripeInfo>, Error> {
         let stripe = match self.state.masters.query(Query::Stripe { chunk }).await {
             // Masters that do not know the query have no stripes.
@@ -168,7 +168,7 @@ impl Operator {
 
 impl Client {
     /// Returns everything that is stored for the file `path`. Unlike [`Self::locate`], this includes the parity shards of its stripes,
-    /// unless the key is limited to some directories.
+    /// if the key manages `/`.
     ///
     /// # Errors
     /// As [`Self::locate`].

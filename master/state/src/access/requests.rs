@@ -21,9 +21,10 @@ fn query_rule(query: &Query) -> Rule {
         // `gabion df` and a mount's `statfs` need these.
         Is::Status | Is::Reclaimable | Is::ErasureSavings => Rule::Somewhere(Right::Read),
         Is::AboutSnapshots(_) => Rule::Paths,
-        // The length and CRC of a chunk can give away a small file.
-        Is::Chunk { .. } | Is::Troubled { .. } | Is::Repairs | Is::Servers | Is::ServerPlan { .. } | Is::BalancePlan
-        | Is::Merges | Is::StateHash { .. } | Is::Stripe { .. } | Is::ServerEstimate { .. } => Rule::Everywhere(Right::Read),
+        // The checksum of a chunk and the tokens for its shards give away bytes that were truncated or overwritten.
+        Is::Chunk { .. } | Is::Stripe { .. } => Rule::Everywhere(Right::Manage),
+        Is::Troubled { .. } | Is::Repairs | Is::Servers | Is::ServerPlan { .. } | Is::BalancePlan
+        | Is::Merges | Is::StateHash { .. } | Is::ServerEstimate { .. } => Rule::Everywhere(Right::Read),
         Is::Stat { .. } | Is::List { .. } | Is::Resolve { .. } | Is::Place { .. } | Is::Attributes { .. } | Is::Locate { .. }
         | Is::Keys { .. } | Is::Versions { .. } | Is::Quota { .. } | Is::Snapshots { .. } | Is::Trash { .. } | Is::Trashed { .. }
         | Is::CheckRight { .. } | Is::GrowthLeft { .. } | Is::FormerDirectory { .. } | Is::RemovedDirectories { .. }

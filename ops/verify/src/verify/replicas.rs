@@ -287,6 +287,10 @@ async fn check_file(
         let wanted = wanted(&entry, stored);
         let mut findings: Vec<_> = too_few(path, wanted, extent).into_iter().collect();
         findings.extend(decoded.and_then(|verdict| undecodable(path, extent, verdict)));
+        if stored.is_encoded && stored.shard.is_none() {
+            let what = "its parity was not checked, because that needs an operator key".to_owned();
+            findings.push(Finding::new(path, Some(extent), Kind::Unchecked, what));
+        }
         let mut good = 0;
         for (replica, verdict) in extent.replicas.iter().zip(&verdicts) {
             let wrong = check_replica(client, path, extent, replica, verdict).await;
