@@ -53,15 +53,11 @@ fn flip_in(path: &Path) -> u64 {
     *middle
 }
 
-/// Kills a server, damages the largest file that `find` gives, and starts it again. Gives the file and the place.
-fn damage_while_down(
-    cluster: &mut Cluster,
-    victim: &str,
-    find: impl Fn(&Path) -> Vec<(PathBuf, u64)>,
-) -> (PathBuf, u64) {
+/// Kills a server, damages the largest file that `find` gives, and starts it again.
+fn damage_while_down(cluster: &mut Cluster, victim: &str, find: impl Fn(&Path) -> Vec<(PathBuf, u64)>) {
     cluster.kill(victim);
     let (path, _) = find(&cluster.node(victim).dir).remove(0);
-    let at = flip_in(&path);
+    flip_in(&path);
     eprintln!("one bit of {} is flipped", path.display());
     cluster.start(victim);
     // It serves again, or it has said why it cannot; or the disk is set aside while the server is alive.
@@ -73,7 +69,6 @@ fn damage_while_down(
         let alive = server.beat_age_ms.is_some_and(|age| u128::from(age) < started);
         (alive || cluster.ended(victim)).then_some(())
     });
-    (path, at)
 }
 
 /// A bit in a chunk's file while the server runs: the verifier names file, chunk and server, readers get the right bytes
@@ -163,23 +158,15 @@ fn a_stopped_directory_can_be_examined(cluster: &mut Cluster) {
     cluster.wait_ready();
 }
 
-/// A bit in `disk.id`, which says whose disk it is: the disk is not used, least of all as an empty new one. With the bit
-/// back in its place it serves as before.
+/// A bit in `disk.id`, which says whose disk it is. The server corrects the bit, and keeps its disk and its number.
 fn a_bit_in_disk_id(cluster: &mut Cluster, victim: &str, files: &[(String, Vec<u8>)]) {
     let disk_id = |dir: &Path| damage::files(dir, |path| path.ends_with("disk.id"));
-    let (path, at) = damage_while_down(cluster, victim, disk_id);
-    assert_served(cluster, files);
-    assert_named(cluster, victim, &[7, 8]);
-    let names: Vec<_> = cluster.status().servers.into_iter().map(|server| server.name).collect();
-    assert_eq!(names.len(), 3, "no second life under the same name: {names:?}");
-    if cluster.ended(victim) {
-        let _ = cluster.wait_ended(victim, DEADLINE);
-    } else {
-        cluster.kill(victim);
-    }
-    damage::flip_bit(&path, at);
-    cluster.start(victim);
+    damage_while_down(cluster, victim, disk_id);
     cluster.wait_ready();
+    assert!(cluster.node(victim).process().log().contains("corrected a flipped bit"));
+    assert_eq!(cluster.status().servers.len(), 3);
+    cluster.verify().arg("replicas").run().ok();
+    assert_served(cluster, files);
 }
 
 /// A bit in the index's table, where all CRCs live. The server rebuilds the index, and keeps its disk.

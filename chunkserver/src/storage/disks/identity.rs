@@ -30,6 +30,8 @@ pub(crate) const FILE_NAME: &str = "disk.id";
 
 const FORMAT: u32 = 3;
 const FIRST_LINE: &str = "gabion disk 3";
+/// No valid file is longer, even if it lists as many disks as a server can have.
+const LENGTH_MAX: usize = 16 * 1024;
 
 /// The content of `disk.id`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -125,7 +127,7 @@ impl DiskIdentity {
     /// Reads the identity in `dir`; returns `None` if there is no `disk.id`.
     ///
     /// # Errors
-    /// [`DiskError::Identity`] if it is damaged; the error of reading the file.
+    /// [`DiskError::Identity`] if more than one bit is damaged; the error of reading the file.
     pub(crate) fn load(dir: &Path) -> Result<Option<Self>, DiskError> {
         let path = dir.join(FILE_NAME);
         let bytes = match std::fs::read(&path) {
@@ -133,13 +135,25 @@ impl DiskIdentity {
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             Err(e) => return Err(DiskError::io("read", &path, e)),
         };
-        let damaged = |why| DiskError::Identity {
-            path: path.clone(),
-            why,
-        };
-        let text =
-            String::from_utf8(bytes).map_err(|_| damaged("the file is damaged: it is not valid UTF-8".to_owned()))?;
-        Self::decode(&text).map(Some).map_err(damaged)
+        let decoded = Self::decode(&String::from_utf8_lossy(&bytes)).or_else(|why| {
+            let corrected = Self::correct(bytes).ok_or(why)?;
+            tracing::warn!(path = %path.display(), "corrected a flipped bit");
+            Ok(corrected)
+        });
+        decoded.map(Some).map_err(|why| DiskError::Identity { path, why })
+    }
+
+    /// Returns the identity whose text differs from `bytes` in exactly one bit. The checksum leaves no doubt about which bit that is.
+    fn correct(mut bytes: Vec<u8>) -> Option<Self> {
+        if bytes.len() > LENGTH_MAX {
+            return None;
+        }
+        (0..bytes.len() * 8).find_map(|bit| {
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            let identity = str::from_utf8(&bytes).ok().and_then(|text| Self::decode(text).ok());
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            identity
+        })
     }
 
     /// Replaces the identity in `dir`, durably.
@@ -214,13 +228,21 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_and_every_cut_is_refused() {
+    fn every_flipped_bit_is_noticed_and_corrected_and_every_cut_is_refused() {
         let good = identity().encode().into_bytes();
         for bit in 0..good.len() * 8 {
             let mut bytes = good.clone();
             bytes[bit / 8] ^= 1 << (bit % 8);
-            let refused = String::from_utf8(bytes).map_or(true, |text| DiskIdentity::decode(&text).is_err());
-            assert!(refused, "bit {bit}");
+            assert!(
+                DiskIdentity::decode(&String::from_utf8_lossy(&bytes)).is_err(),
+                "bit {bit}"
+            );
+            // Each correction tries thousands of bits.
+            if bit % 37 == 0 {
+                assert_eq!(DiskIdentity::correct(bytes.clone()), Some(identity()), "bit {bit}");
+                bytes[(bit / 8 + 7) % good.len()] ^= 1;
+                assert_eq!(DiskIdentity::correct(bytes), None, "bit {bit}");
+            }
         }
         let text = identity().encode();
         assert!((0..text.len()).all(|len| DiskIdentity::decode(&text[..len]).is_err()));
