@@ -71,9 +71,6 @@ pub use error::{Action, ErrorCode, WireError};
 pub use features::Feature;
 #[doc(hidden)]
 pub use host::encryption;
-#[cfg(feature = "https")]
-#[doc(hidden)]
-pub use host::https;
 #[doc(hidden)]
 pub use host::processor;
 #[doc(hidden)]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use gabion_client::terminal::Failure;
 use gabion_client::{Client, ErrorCode, FsPath, Right, Rights, Role};
-use gabion_protocol::https::{Acceptor, CertificateFiles};
+use gabion_http::{Acceptor, CertificateFiles};
 use gabion_protocol::output::{data, note};
 use gabion_protocol::{process, service};
 use parking_lot::Mutex;

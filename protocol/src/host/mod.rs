@@ -7,7 +7,6 @@
 //! | `setup` | the settings files of a new cluster |
 //! | `durable` | writes key, configuration and backup files so that they survive a power failure |
 //! | [`http_port`] | the default HTTP port of a server |
-//! | `https` | certificates and TLS handshakes for the status port and the S3 gateway |
 //! | [`process`] | the start of every server: logging, limits, panics, signals |
 //! | [`machine`] | the memory that a process may use |
 //! | `processor` | checks that the processor can run this build |
@@ -28,10 +27,6 @@ pub mod durable;
 #[doc(hidden)]
 pub mod encryption;
 pub mod http_port;
-// For Gabion's own programs: no part of the stable API.
-#[cfg(feature = "https")]
-#[doc(hidden)]
-pub mod https;
 mod logging;
 pub mod machine;
 pub mod mounts;

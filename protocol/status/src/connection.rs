@@ -4,7 +4,6 @@ use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
 
-use gabion_protocol::https;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -32,7 +31,7 @@ async fn negotiate(socket: TcpStream, site: &Site) -> io::Result<()> {
     let Some(acceptor) = &site.https else {
         return exchange(socket, site, Scope::Everything).await;
     };
-    if https::client_speaks_tls(&socket, STEP_TIMEOUT).await? {
+    if gabion_http::client_speaks_tls(&socket, STEP_TIMEOUT).await? {
         exchange(acceptor.accept(socket, STEP_TIMEOUT).await?, site, Scope::Everything).await
     } else {
         exchange(socket, site, Scope::Probes).await

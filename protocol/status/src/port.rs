@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use gabion_protocol::https::Acceptor;
+use gabion_http::Acceptor;
 use gabion_protocol::{ErrorCode, WireError};
 use tokio::net::TcpListener;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};

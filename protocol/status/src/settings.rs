@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::path::Path;
 
-use gabion_protocol::https::{Acceptor, CertificateFiles};
+use gabion_http::{Acceptor, CertificateFiles};
 use gabion_protocol::{ErrorCode, WireError};
 
 use crate::access::{Access, is_loopback};

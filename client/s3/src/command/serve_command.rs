@@ -9,7 +9,7 @@ use futures_util::TryStreamExt as _;
 use futures_util::future::{BoxFuture, try_join_all};
 use gabion_client::terminal::{Failure, Output};
 use gabion_client::{Client, Error, ErrorCode};
-use gabion_protocol::https::{self, Acceptor, CertificateFiles};
+use gabion_http::{Acceptor, CertificateFiles};
 use gabion_protocol::process;
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
@@ -45,7 +45,7 @@ pub(crate) async fn run(common: &Common, serve: Serve, stop: BoxFuture<'_, io::R
         ),
         None => None,
     };
-    let tls_bytes = tls.as_ref().map_or(0, |_| https::CONNECTION_BYTES);
+    let tls_bytes = tls.as_ref().map_or(0, |_| gabion_http::CONNECTION_BYTES);
     let budget = Budget::new(serve.memory.0, process::raise_file_limit(), tls_bytes);
     let mut config = common.cluster.config()?;
     config.memory_bytes_max = budget.client_bytes;

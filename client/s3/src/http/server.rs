@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use gabion_protocol::https::{self, Acceptor};
+use gabion_http::Acceptor;
 use gabion_protocol::net::next_socket;
 
 use http_body_util::BodyExt as _;
@@ -109,7 +109,7 @@ impl Server {
             return self.serve_stream(socket, peer(false)).await;
         };
         let handshake = timeout(self.client_timeout, async {
-            match https::client_speaks_tls(&socket, self.client_timeout).await? {
+            match gabion_http::client_speaks_tls(&socket, self.client_timeout).await? {
                 true => tls.accept(socket, self.client_timeout).await.map(Ok),
                 false => Ok(Err(socket)),
             }

@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use gabion_protocol::https::Acceptor;
+use gabion_http::Acceptor;
 use gabion_protocol::net::next_socket;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;

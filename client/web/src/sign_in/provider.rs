@@ -93,7 +93,7 @@ impl Provider {
             let text = text_file::read(path).map_err(|error| Failure::local("read", path.display(), &error))?;
             Ok::<_, Failure>(ClientSecret::new(text.trim().to_owned()))
         });
-        gabion_protocol::https::provide_for_clients();
+        gabion_http::provide_for_clients();
         let http = reqwest::Client::builder()
             .redirect(reqwest::redirect::Policy::none())
             .timeout(TIMEOUT)

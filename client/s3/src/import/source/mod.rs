@@ -381,7 +381,7 @@ fn signer(http: &reqwest::Client, profile: &Profile) -> Signer<Credential> {
 }
 
 fn http_client(options: &Arguments) -> Outcome<reqwest::Client> {
-    gabion_protocol::https::provide_for_clients();
+    gabion_http::provide_for_clients();
     let mut certificates = Vec::new();
     if let Some(path) = &options.ca_file {
         let text =

@@ -4,7 +4,7 @@ use std::fmt;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
-use crate::{ErrorCode, WireError, text};
+use gabion_protocol::{ErrorCode, WireError, text};
 
 /// The largest file that is read. A chain takes a few kilobytes.
 const FILE_BYTES_MAX: u64 = 1 << 20;

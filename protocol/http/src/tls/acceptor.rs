@@ -16,7 +16,7 @@ use tokio_rustls::server::TlsStream;
 use super::certificate::Certificate;
 use super::files::CertificateFiles;
 use super::renewal::{Change, Reminder, Renewal};
-use crate::{ErrorCode, WireError};
+use gabion_protocol::{ErrorCode, WireError};
 
 /// How often the files are read. Comparing their contents notices every kind of change, including a swapped symlink further
 /// up the path and a change on a network file system, which inotify misses.

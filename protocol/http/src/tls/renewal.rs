@@ -4,7 +4,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::certificate::Certificate;
 use super::files::{CertificateFiles, Contents};
-use crate::WireError;
+use gabion_protocol::WireError;
 
 /// How long before its expiry a certificate causes warnings.
 const WARNING_PERIOD: SignedDuration = SignedDuration::from_hours(30 * 24);

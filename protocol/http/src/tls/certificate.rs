@@ -9,7 +9,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
 use super::files::{CertificateFiles, Contents, Defect};
 use super::{pem, x509};
-use crate::WireError;
+use gabion_protocol::WireError;
 
 /// A chain whose first certificate belongs to the private key.
 ///
