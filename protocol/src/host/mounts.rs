@@ -27,6 +27,65 @@ pub struct MissingMount {
     pub mount_point: PathBuf,
 }
 
+/// A line of `/proc/PID/mountinfo`. The numbers are unique only while the mount exists.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Mount {
+    /// The id of the mount.
+    pub id: String,
+    /// The id of the mount that contains the mount point.
+    pub parent: String,
+    /// The device number, as `major:minor`.
+    pub device: String,
+    /// The directory of the file system that is mounted. It is `/`, except in a bind mount.
+    pub root: PathBuf,
+    /// The mount point.
+    pub point: PathBuf,
+    /// The type of the file system.
+    pub kind: String,
+    /// The device, or whatever else the file system names as its source.
+    pub source: String,
+    /// The user whose process serves the mount, if it is a FUSE mount.
+    pub owner: Option<u32>,
+}
+
+impl Mount {
+    /// Parses a table of mounts. `procfs` cannot do this, because it fails on any mount point that is not UTF-8.
+    pub fn parse_all(mountinfo: &[u8]) -> impl Iterator<Item = Self> {
+        mountinfo.split(|byte| *byte == b'\n').filter_map(|line| {
+            let fields = Vec::from_iter(line.split(|byte| *byte == b' '));
+            // Optional fields end with a dash. Some file systems leave spaces in their options unescaped.
+            let dash = fields.iter().position(|field| *field == b"-")?;
+            let (&[id, parent, device, root, point, ..], &[_, kind, source, options, ..]) = fields.split_at(dash)
+            else {
+                return None;
+            };
+            let text = |field: &[u8]| unescape(field).to_string_lossy().into_owned();
+            let owner = |option: &str| option.strip_prefix("user_id=")?.parse().ok();
+            Some(Self {
+                id: text(id),
+                parent: text(parent),
+                device: text(device),
+                root: unescape(root),
+                point: unescape(point),
+                kind: text(kind),
+                source: text(source),
+                owner: text(options).split(',').find_map(owner),
+            })
+        })
+    }
+
+    /// Returns whether this is a Gabion mount.
+    #[must_use]
+    pub fn is_gabion(&self) -> bool {
+        // Before Linux 5.4, the mounts of root have no subtype.
+        self.kind == "fuse.gabion" || (self.kind == "fuse" && self.cluster_directory().is_some())
+    }
+
+    fn cluster_directory(&self) -> Option<&str> {
+        self.source.strip_prefix(SOURCE_PREFIX)
+    }
+}
+
 /// Checks that every file system that `/etc/fstab` lists at or above `dir` is mounted. `dir` need not exist. The check
 /// passes on a machine without these tables, such as a container.
 ///
@@ -47,15 +106,14 @@ fn check(dir: &Path, fstab: &[u8], mountinfo: &[u8]) -> Result<(), MissingMount>
         let is_disk = source.starts_with("/dev") || source.as_os_str().as_encoded_bytes().contains(&b'=');
         dir.starts_with(listed) || resolved.starts_with(listed) || is_disk && resolved.starts_with(resolve(listed))
     };
-    let mut listed = rows(fstab)
-        .filter_map(|row| Some((row.first()?.clone(), row.get(1)?.clone())))
+    let mut listed = fstab_entries(fstab)
         // A chroot does not list its own root as mounted.
         .filter(|(_, listed)| listed.is_absolute() && listed.parent().is_some())
         .filter(contains_dir)
         .map(|(_, listed)| listed);
     let is_mounted = |listed: &Path| {
         let listed = resolve(listed);
-        rows(mountinfo).any(|row| row.get(4) == Some(&listed))
+        Mount::parse_all(mountinfo).any(|mount| mount.point == listed)
     };
     match listed.find(|listed| !is_mounted(listed)) {
         None => Ok(()),
@@ -83,14 +141,8 @@ pub fn resolve(path: &Path) -> PathBuf {
 /// If the mount table cannot be read.
 pub fn gabion_mounts() -> std::io::Result<Vec<(PathBuf, String)>> {
     let mountinfo = std::fs::read("/proc/self/mountinfo")?;
-    let mounts = rows(&mountinfo).filter_map(|row| Some((row.get(4)?.clone(), mounted_directory(&row)?.to_owned())));
-    Ok(mounts.collect())
-}
-
-fn mounted_directory(row: &[PathBuf]) -> Option<&str> {
-    // The type and the source follow a dash.
-    let source = row.iter().skip_while(|field| *field != Path::new("-")).nth(2)?;
-    source.to_str()?.strip_prefix(SOURCE_PREFIX)
+    let entry = |mount: Mount| Some((mount.point.clone(), mount.cluster_directory()?.to_owned()));
+    Ok(Mount::parse_all(&mountinfo).filter_map(entry).collect())
 }
 
 /// If `dir` is in a Gabion mount, returns the path that it has in the mounted cluster. `dir` need not exist.
@@ -102,21 +154,20 @@ pub fn path_in_gabion_mount(dir: &Path) -> Option<PathBuf> {
 fn path_in_cluster(dir: &Path, mountinfo: &[u8]) -> Option<PathBuf> {
     // Mounts are listed in the order in which they were made, and a later one hides all that is at or below its mount point.
     // The root can be listed late, because it is moved into place at boot, but it hides nothing.
-    let is_above = |mount_point: &PathBuf| dir.starts_with(mount_point) && mount_point.parent().is_some();
-    let row = rows(mountinfo).filter(|row| row.get(4).is_some_and(is_above)).last()?;
-    // The fourth field is the part of the source that a bind mount shows.
-    let path = Path::new(mounted_directory(&row)?)
-        .join(row[3].strip_prefix("/").ok()?)
-        .join(dir.strip_prefix(&row[4]).ok()?);
+    let is_above = |mount: &Mount| dir.starts_with(&mount.point) && mount.point.parent().is_some();
+    let mount = Mount::parse_all(mountinfo).filter(is_above).last()?;
+    let path = Path::new(mount.cluster_directory()?)
+        .join(mount.root.strip_prefix("/").ok()?)
+        .join(dir.strip_prefix(&mount.point).ok()?);
     Some(path.components().collect())
 }
 
-/// Returns the fields of each line of a mount table, and skips comments.
-fn rows(table: &[u8]) -> impl Iterator<Item = Vec<PathBuf>> {
-    let lines = table.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
-    lines.filter(|line| !line.starts_with(b"#")).map(|line| {
-        let fields = line.split(u8::is_ascii_whitespace).filter(|field| !field.is_empty());
-        fields.map(unescape).collect()
+/// Returns the source and the mount point in each line of `fstab` that is not a comment.
+fn fstab_entries(fstab: &[u8]) -> impl Iterator<Item = (PathBuf, PathBuf)> {
+    let lines = fstab.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
+    lines.filter(|line| !line.starts_with(b"#")).filter_map(|line| {
+        let mut fields = line.split(u8::is_ascii_whitespace).filter(|field| !field.is_empty());
+        Some((unescape(fields.next()?), unescape(fields.next()?)))
     })
 }
 
@@ -181,6 +232,14 @@ mod tests {
         let dir = base.join("disk/gabion");
         assert!(check(&dir, fstab.as_bytes(), b"").is_err());
         assert_eq!(check(&dir, fstab.as_bytes(), mounted.as_bytes()), Ok(()));
+    }
+
+    #[test]
+    fn a_mount_point_may_have_any_bytes_and_a_source_none() {
+        let mountinfo = b"2 1 0:5 / /caf\xe9\r\\134 rw shared:1 - fuse.gabion  rw,user_id=7\n";
+        let [mount] = <[Mount; 1]>::try_from(Vec::from_iter(Mount::parse_all(mountinfo))).unwrap();
+        assert_eq!(mount.point.as_os_str().as_encoded_bytes(), b"/caf\xe9\r\\");
+        assert_eq!((mount.is_gabion(), &*mount.source, mount.owner), (true, "", Some(7)));
     }
 
     #[test]

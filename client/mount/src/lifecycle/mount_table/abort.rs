@@ -8,10 +8,10 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use gabion_protocol::mounts::Mount;
 use rustix::fs::{Mode, OFlags, openat};
 use rustix::mount::{FsMountFlags, FsOpenFlags, MountAttrFlags, fsconfig_create, fsmount, fsopen};
 
-use super::entries::Entry;
 use crate::kernel::device;
 
 /// The control file that aborts one connection. It never affects a later mount with the same number.
@@ -47,7 +47,7 @@ fn switch_path(number: &str) -> PathBuf {
 }
 
 /// Aborts the mount `entry` if a killed process of its owner has its switch open. Returns whether it has done so.
-pub(super) fn abort_if_killed(entry: &Entry) -> bool {
+pub(super) fn abort_if_killed(entry: &Mount) -> bool {
     let Ok(switch) = AbortSwitch::open(&entry.device) else {
         return false;
     };

@@ -23,6 +23,7 @@ use std::time::{Duration, Instant};
 
 use gabion_client::ErrorCode;
 use gabion_client::terminal::Failure;
+use gabion_protocol::mounts::Mount;
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::statvfs::{FsFlags, statvfs};
@@ -30,7 +31,6 @@ use nix::sys::statvfs::{FsFlags, statvfs};
 use crate::kernel::device;
 use crate::options::{KernelFlag, MountOptions};
 pub(crate) use abort::AbortSwitch;
-use entries::Entry;
 pub(crate) use nested::NestedMounts;
 pub(crate) use outcome::Announcer;
 use outcome::Outcome;
@@ -61,7 +61,7 @@ pub(crate) fn device_number(mountpoint: &Path) -> Option<String> {
 pub(crate) struct Claim {
     path: PathBuf,
     /// The dead mount that is still there.
-    dead: Option<Entry>,
+    dead: Option<Mount>,
     /// The directory that the new mount is going to hide.
     beneath: Option<ReadDir>,
     _lock: Option<File>,
@@ -72,7 +72,7 @@ impl Claim {
     pub(crate) fn new(path: &Path) -> Result<Self, Failure> {
         let lock = lock(path);
         // Where new mounts cover dead ones, every crash would add a layer. One is enough to hide the local directory.
-        while require_unserved(path)?.is_some() && entries::at(path).get(1).is_some_and(Entry::is_gabion) {
+        while require_unserved(path)?.is_some() && entries::at(path).get(1).is_some_and(Mount::is_gabion) {
             remove_top(path, true)?;
         }
         Ok(Self {
@@ -90,7 +90,7 @@ impl Claim {
             let replaced = replace::mount(&self.path, options);
             let device = replaced.map_err(|error| Failure::local("mount at", self.path.display(), &error))?;
             // Unless the new mount has covered it, the dead one is still on top.
-            if gabion_on_top(&self.path) == self.dead {
+            if is_on_top(&self.path, self.dead.as_ref()) {
                 remove_top(&self.path, true)?;
                 self.dead = None;
             }
@@ -119,10 +119,10 @@ impl Claim {
 pub(crate) struct OwnMount {
     path: PathBuf,
     /// `None` if it was unmounted or covered as soon as it was mounted.
-    entry: Option<Entry>,
+    entry: Option<Mount>,
     device: OwnedFd,
     /// The dead mount beneath it.
-    covered: Option<Entry>,
+    covered: Option<Mount>,
     /// Whether the local directory was found to have entries, which the mount hides.
     pub(crate) hides_files: bool,
 }
@@ -135,7 +135,7 @@ impl OwnMount {
             path: path.to_owned(),
             entry: stack.next(),
             device,
-            covered: stack.next().filter(Entry::is_gabion),
+            covered: stack.next().filter(Mount::is_gabion),
             hides_files: false,
         }
     }
@@ -161,10 +161,10 @@ impl OwnMount {
     pub(crate) fn unmount(&self) -> Result<(), Failure> {
         let _lock = lock(&self.path);
         // The kernel reuses the numbers of a mount once its connection has ended, so the connection is checked last.
-        if self.entry.is_some() && gabion_on_top(&self.path) == self.entry && self.is_connected() {
+        if is_on_top(&self.path, self.entry.as_ref()) && self.is_connected() {
             remove_top(&self.path, true)?;
         }
-        if self.covered.is_some() && gabion_on_top(&self.path) == self.covered && is_dead(&self.path) {
+        if is_on_top(&self.path, self.covered.as_ref()) && is_dead(&self.path) {
             remove_top(&self.path, true)?;
         }
         Ok(())
@@ -292,7 +292,7 @@ fn lock(path: &Path) -> Option<File> {
 }
 
 /// Returns the dead mount at `path`, if there is one. Fails if Gabion is being served there.
-fn require_unserved(path: &Path) -> Result<Option<Entry>, Failure> {
+fn require_unserved(path: &Path) -> Result<Option<Mount>, Failure> {
     let (Some(entry), shown) = (gabion_on_top(path), path.display()) else {
         return Ok(None);
     };
@@ -316,8 +316,16 @@ fn is_dead(path: &Path) -> bool {
 }
 
 /// Returns the topmost mount at `path`, if it is a mount of Gabion.
-fn gabion_on_top(path: &Path) -> Option<Entry> {
-    entries::at(path).into_iter().next().filter(Entry::is_gabion)
+fn gabion_on_top(path: &Path) -> Option<Mount> {
+    entries::at(path).into_iter().next().filter(Mount::is_gabion)
+}
+
+/// Whether there is a `wanted` mount, and it is the topmost one at `path`.
+fn is_on_top(path: &Path, wanted: Option<&Mount>) -> bool {
+    // The parent is left out, because it changes when another mount is put beneath.
+    wanted.zip(gabion_on_top(path)).is_some_and(|(own, top)| {
+        (&own.id, &own.device, &own.source, own.owner) == (&top.id, &top.device, &top.source, top.owner)
+    })
 }
 
 /// Returns `path` without symlinks. A mount there is not touched, because it may not answer.

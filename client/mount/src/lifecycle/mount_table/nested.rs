@@ -3,9 +3,8 @@
 //! A request names its directory by an inode, and the table of mounts has only paths. So a name counts in every directory.
 
 use std::collections::HashSet;
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::fs::File;
-use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 use std::sync::OnceLock;
 
@@ -13,14 +12,14 @@ use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::abort::children;
-use super::entries::{escaped, names_above_mounts};
+use super::entries::names_above_mounts;
 
 #[derive(Debug, Default)]
 pub(crate) struct NestedMounts {
     /// The mount's device number, and the open table of this process, which reports each change.
     attached: OnceLock<(String, File)>,
     /// The names in that table, once it has been read.
-    names: Mutex<Option<HashSet<Vec<u8>>>>,
+    names: Mutex<Option<HashSet<OsString>>>,
 }
 
 impl NestedMounts {
@@ -40,7 +39,7 @@ impl NestedMounts {
             *names = None;
         }
         let names = names.get_or_insert_with(|| read(Path::new("/proc/self"), device));
-        names.contains(&escaped(name.as_bytes()))
+        names.contains(name)
     }
 
     /// Returns the same for the namespaces of all visible processes. This reads their tables.
@@ -48,7 +47,7 @@ impl NestedMounts {
         let Some((device, _)) = self.attached.get() else {
             return false;
         };
-        let (device, wanted) = (device.clone(), escaped(name.as_bytes()));
+        let (device, wanted) = (device.clone(), name.to_owned());
         let search = move || {
             let mut seen = HashSet::new();
             children(Path::new("/proc"))
@@ -63,6 +62,6 @@ impl NestedMounts {
     }
 }
 
-fn read(process: &Path, device: &str) -> HashSet<Vec<u8>> {
+fn read(process: &Path, device: &str) -> HashSet<OsString> {
     names_above_mounts(&std::fs::read(process.join("mountinfo")).unwrap_or_default(), device)
 }

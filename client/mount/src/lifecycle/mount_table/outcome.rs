@@ -12,36 +12,35 @@ use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixListener, UnixStream};
 use std::time::Duration;
 
+use gabion_protocol::mounts::Mount;
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use tokio::io::AsyncReadExt as _;
 use tokio_util::sync::CancellationToken;
 
-use super::entries::Entry;
-
 /// The pause after the name was still taken, or a connection could not be accepted.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-fn address(entry: &Entry) -> io::Result<SocketAddr> {
+fn address(entry: &Mount) -> io::Result<SocketAddr> {
     SocketAddr::from_abstract_name(format!("gabion-mount-{}-{}", entry.id, entry.device))
 }
 
 /// The mount's end of the socket.
 #[derive(Debug)]
 pub(crate) struct Announcer {
-    entry: Entry,
+    entry: Mount,
     listener: Option<tokio::net::UnixListener>,
     /// The connections that have not been answered.
     waiting: Vec<tokio::net::UnixStream>,
 }
 
-fn listen(entry: &Entry) -> io::Result<tokio::net::UnixListener> {
+fn listen(entry: &Mount) -> io::Result<tokio::net::UnixListener> {
     let listener = UnixListener::bind_addr(&address(entry)?)?;
     listener.set_nonblocking(true)?;
     listener.try_into()
 }
 
 impl Announcer {
-    pub(super) fn new(entry: &Entry) -> Self {
+    pub(super) fn new(entry: &Mount) -> Self {
         Self {
             entry: entry.clone(),
             listener: listen(entry).ok(),
@@ -104,7 +103,7 @@ pub(super) struct Outcome(UnixStream);
 
 impl Outcome {
     /// Connects to the process of a mount, if it announces its outcome. Any user could have taken the name.
-    pub(super) fn of(entry: &Entry) -> Option<Self> {
+    pub(super) fn of(entry: &Mount) -> Option<Self> {
         let stream = UnixStream::connect_addr(&address(entry).ok()?).ok()?;
         (Some(getsockopt(&stream, PeerCredentials).ok()?.uid()) == entry.owner).then_some(Self(stream))
     }
