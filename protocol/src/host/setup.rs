@@ -157,9 +157,6 @@ fn path(path: &Path) -> toml::Value {
 /// Returns `text` as one word of a POSIX shell, for the commands that a program tells its user to type.
 #[must_use]
 pub fn shell_word(text: &str) -> String {
-    let is_plain = |char: char| char.is_ascii_alphanumeric() || "/.,:_-".contains(char);
-    if !text.is_empty() && text.chars().all(is_plain) {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
+    let word = shlex::Quoter::new().allow_nul(true).quote(text);
+    word.expect("only a NUL byte can be refused").into_owned()
 }

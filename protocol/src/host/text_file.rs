@@ -1,50 +1,35 @@
 //! Text files as editors and shells save them: some write UTF-16 where others write UTF-8.
 
+use std::borrow::Cow;
 use std::io;
 use std::path::Path;
 
-/// Reads the text file at `path`. It must begin with an ASCII character, as all of Gabion's do: this tells UTF-16, with
-/// or without a byte order mark, from UTF-8.
+/// Reads the text file at `path`.
 ///
 /// # Errors
-/// As [`std::fs::read`]; [`io::ErrorKind::InvalidData`] if the text has another encoding, with the line and what to do.
+/// As [`std::fs::read`] and [`decode`].
 pub fn read(path: &Path) -> io::Result<String> {
-    decode(&std::fs::read(path)?)
+    decode(&std::fs::read(path)?).map(Cow::into_owned)
 }
 
-fn decode(bytes: &[u8]) -> io::Result<String> {
-    match bytes {
-        [0xff, 0xfe, text @ ..] => utf16(text, u16::from_le_bytes),
-        [0xfe, 0xff, text @ ..] => utf16(text, u16::from_be_bytes),
-        [1..=0xff, 0, ..] => utf16(bytes, u16::from_le_bytes),
-        [0, 1..=0xff, ..] => utf16(bytes, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, text @ ..] | text => utf8(text),
-    }
-}
-
-fn utf8(text: &[u8]) -> io::Result<String> {
-    let valid = std::str::from_utf8(text).map_err(|error| {
-        let line = 1 + text[..error.valid_up_to()]
-            .iter()
-            .filter(|byte| **byte == b'\n')
-            .count();
-        other_encoding(&format!("line {line}"))
-    })?;
-    Ok(valid.to_owned())
-}
-
-fn utf16(text: &[u8], unit: fn([u8; 2]) -> u16) -> io::Result<String> {
-    let (units, rest) = text.as_chunks::<2>();
-    let decoded = char::decode_utf16(units.iter().copied().map(unit)).collect::<Result<String, _>>();
-    match decoded {
-        Ok(decoded) if rest.is_empty() => Ok(decoded),
-        _ => Err(other_encoding("the file looks like UTF-16 but")),
-    }
-}
-
-fn other_encoding(what: &str) -> io::Error {
-    let message = format!("{what} is not valid text; save the file as UTF-8");
-    io::Error::new(io::ErrorKind::InvalidData, message)
+/// Decodes UTF-8, or UTF-16 with a byte order mark. The text that is returned has no such mark.
+///
+/// # Errors
+/// [`io::ErrorKind::InvalidData`] if the text has another encoding. The message says what to do.
+pub fn decode(bytes: &[u8]) -> io::Result<Cow<'_, str>> {
+    let (text, encoding, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    let cause = if text.contains('\0') {
+        "it contains NUL bytes, so it may be UTF-16 without a byte order mark".to_owned()
+    } else if is_malformed {
+        let valid_lines = text
+            .lines()
+            .take_while(|line| !line.contains(char::REPLACEMENT_CHARACTER));
+        format!("line {} is not valid {}", valid_lines.count() + 1, encoding.name())
+    } else {
+        return Ok(text);
+    };
+    let message = format!("{cause}; save it as UTF-8");
+    Err(io::Error::new(io::ErrorKind::InvalidData, message))
 }
 
 #[cfg(test)]
@@ -65,8 +50,6 @@ mod tests {
             ["\u{feff}", TEXT].concat().into_bytes(),
             saved(&[0xff, 0xfe], u16::to_le_bytes),
             saved(&[0xfe, 0xff], u16::to_be_bytes),
-            saved(&[], u16::to_le_bytes),
-            saved(&[], u16::to_be_bytes),
         ] {
             assert_eq!(decode(&bytes).unwrap(), TEXT, "{:x?}", &bytes[..4]);
         }
@@ -81,5 +64,9 @@ mod tests {
         cut.pop();
         let cut = decode(&cut).unwrap_err().to_string();
         assert!(cut.contains("UTF-16") && cut.contains("UTF-8"), "{cut}");
+        for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+            let unmarked = decode(&saved(&[], unit)).unwrap_err().to_string();
+            assert!(unmarked.contains("UTF-16 without a byte order mark"), "{unmarked}");
+        }
     }
 }

@@ -3,9 +3,9 @@
 use std::sync::OnceLock;
 use std::time::{Duration, SystemTime};
 
+use gabion_http::Acceptor;
 use gabion_protocol::health::growth::Growth;
 use gabion_protocol::health::{self, Check, HealthRecord, Overview, Severity};
-use gabion_http::Acceptor;
 use gabion_protocol::{ErrorCode, WireError};
 use http_body_util::Full;
 use hyper::body::Bytes;
