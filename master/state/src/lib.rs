@@ -50,6 +50,7 @@ mod commands;
 pub mod erasure;
 mod files;
 mod history;
+mod invocation;
 pub mod key;
 pub mod leases;
 pub mod locks;
@@ -92,6 +93,7 @@ use files::{changes, chunk_pools, file_copies, holes, ranges, resumable, upload_
 use gabion_protocol::ids::{Ino, UploadGeneration};
 use gabion_protocol::keys::FIRST_ROOT;
 use gabion_protocol::messages::master::{CommandFields, SizeHint, SnapshotChange};
+use invocation::{Client, CurrentEdit, Invocation, Purpose};
 use key::{
     Body, Clock, ClockKey, Cluster, ClusterKey, Counters, CountersKey, INO_FIRST, Inode, InodeKey, Key, Level,
     LevelKey, Total, TotalKey,
@@ -261,12 +263,7 @@ fn once(
     let rows: &dyn Rows = if is_confined { &confined } else { &*batch };
     let observed = delegations::exist(batch)?.then(|| Observed::new(rows));
     let mut tx = Tx::new(world, observed.as_ref().map_or(rows, |observed| observed));
-    tx.sender = sender;
-    let is_copy = matches!(request.op, ClientCommand::Mirror(_) | ClientCommand::Salvage(_));
-    tx.applies_permissions =
-        world.level >= gabion_protocol::Feature::Permissions.level() && !fields.verbatim && !is_copy;
-    tx.umask = fields.umask.unwrap_or(tx.umask);
-    tx.claimant = fields.claims.then(|| request.request.session.client());
+    tx.command = describe(world, sender, fields, request);
     let mut result = client(&mut tx, request);
     if let Some(observed) = &observed {
         result = conflicts::check_command(batch, &mut tx, request, observed.take(), result);
@@ -278,6 +275,34 @@ fn once(
     let changes = tx.into_changes();
     batch.absorb(changes);
     Ok(reply)
+}
+
+/// Describes a client's command for the rules that apply it.
+fn describe<'a>(
+    world: ApplyContext,
+    sender: Option<&'a Sender>,
+    fields: &CommandFields,
+    request: &ClientRequest,
+) -> Invocation<'a> {
+    let is_copy = matches!(request.op, ClientCommand::Mirror(_) | ClientCommand::Salvage(_));
+    let client = Client {
+        sender,
+        session: request.request.session,
+        wall_ms: (world.level > LEVEL_FIRST).then_some(request.wall_ms),
+        umask: fields.umask,
+        applies_permissions: world.level >= gabion_protocol::Feature::Permissions.level()
+            && !fields.verbatim
+            && !is_copy,
+        claims_files: fields.claims,
+    };
+    Invocation {
+        client: Some(client),
+        purpose: match conflicts::only_removes(&request.op) {
+            true => Purpose::Removal,
+            false => Purpose::Change,
+        },
+        edit: CurrentEdit::default(),
+    }
 }
 
 /// Returns the reply to a command that has ended with `result`, and the changes to keep: none if it was refused.
@@ -306,9 +331,6 @@ fn begun(tx: &Tx<'_>, again: &Bootstrap) -> Result<Outcome, ApplyError> {
 
 /// Runs a client's command, with the checks that apply to all of them.
 fn client(tx: &mut Tx<'_>, request: &ClientRequest) -> Result<Outcome, ApplyError> {
-    tx.session = Some(request.request.session);
-    tx.change_ms = (tx.world.level > LEVEL_FIRST).then_some(request.wall_ms);
-    tx.is_removal = conflicts::only_removes(&request.op);
     locks::holders::check_fence(tx, request)?;
     snapshots::check_written(&request.op)?;
     access::requests::check_command(tx.rows(), &request.op)?;

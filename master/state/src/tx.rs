@@ -3,24 +3,17 @@
 
 use std::ops::Range;
 
-use gabion_protocol::ids::{ChunkId, Ino, MasterId, ReplicaNumber, ServerId, SessionId, StateTime, VolumeId};
+use gabion_protocol::ids::{ChunkId, Ino, MasterId, ReplicaNumber, ServerId, StateTime, VolumeId};
 use gabion_protocol::messages::master::FileTime;
 
-use super::commands::client_command::Sender;
 use super::commands::reply::{Refusal, VersionRefusal};
+use super::invocation::Invocation;
 use super::key::{
     self, ClockKey, Cluster, ClusterKey, Counters, CountersKey, Inode, InodeKey, Key, LevelKey, Replica, ReplicaState,
     Revision, Value,
 };
 use super::rows::Rows;
 use super::rows::{Batch, RowKey, RowsError};
-
-/// What an edit says about the original of the imported version that it creates.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Original {
-    pub(crate) created_ms: i64,
-    pub(crate) is_null: bool,
-}
 
 /// The position of a command in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -91,32 +84,8 @@ impl ApplyContext {
 #[derive(Debug)]
 pub struct Tx<'b> {
     pub(super) world: ApplyContext,
-    /// The leader's time for a client's command; `None` where no times of changes are stored.
-    pub(super) change_ms: Option<i64>,
-    /// The sender's time for the mutation that is being applied.
-    pub(super) mutation_time: Option<FileTime>,
-    /// The number that its holder has chosen for the inode which that mutation creates.
-    pub(super) chosen_ino: Option<Ino>,
-    /// The sender of a client's command, from the feature level at which senders are logged.
-    pub(super) sender: Option<&'b Sender>,
-    /// The session of a client's command.
-    pub(super) session: Option<SessionId>,
-    /// The client for which the command reserves the files that it keeps open.
-    pub(super) claimant: Option<u32>,
-    /// Whether the command copies a tree together with its old versions, so that the rules of versioning do not apply.
-    pub(super) is_verbatim: bool,
-    /// Whether new entries inherit permissions, and modes and ACLs are kept in step.
-    pub(super) applies_permissions: bool,
-    /// The umask of the client that has sent the command.
-    pub(super) umask: u32,
-    /// Whether the command only removes entries. Its delete markers may then exceed a quota.
-    pub(super) is_removal: bool,
-    /// The original of the version that the current edit creates, if that is imported.
-    pub(super) original: Option<Original>,
-    /// Whether the changes only serve a prediction, and will be dropped. Copies then need no extents.
-    pub(super) is_trial: bool,
-    /// Whether the command moves extents to a chunk with the same bytes. Snapshots then see the new extents instead of the old ones.
-    pub(super) is_repair: bool,
+    /// The command that is being applied.
+    pub(crate) command: Invocation<'b>,
     batch: Batch<'b>,
 }
 
@@ -125,19 +94,7 @@ impl<'b> Tx<'b> {
     pub fn new(world: ApplyContext, base: &'b dyn Rows) -> Self {
         Self {
             world,
-            change_ms: None,
-            mutation_time: None,
-            chosen_ino: None,
-            sender: None,
-            session: None,
-            claimant: None,
-            is_verbatim: false,
-            applies_permissions: false,
-            umask: gabion_protocol::permissions::USUAL_UMASK,
-            is_removal: false,
-            original: None,
-            is_trial: false,
-            is_repair: false,
+            command: Invocation::default(),
             batch: Batch::new(base),
         }
     }
@@ -175,7 +132,7 @@ impl<'b> Tx<'b> {
 
     /// Returns [`Self::clocks`] for a client's command, from feature level 2 on.
     pub(super) fn client_clocks(&self) -> key::Now {
-        self.clocks(self.change_ms.unwrap_or_default())
+        self.clocks(self.command.change_ms().unwrap_or_default())
     }
 
     /// Returns the revision of the command's log entry.
@@ -200,12 +157,15 @@ impl<'b> Tx<'b> {
 
     /// Returns the time that the inodes and directories get which a client's command changes.
     pub(super) fn change_time(&self) -> Option<FileTime> {
-        self.mutation_time.or_else(|| self.change_ms.map(FileTime::from_ms))
+        self.command
+            .edit
+            .time
+            .or_else(|| self.command.change_ms().map(FileTime::from_ms))
     }
 
     /// Sets the modification time of `inode`. A mutation first stores the access time, which would otherwise move with it.
     pub(super) fn set_modified(&self, inode: &mut Inode, time: FileTime) {
-        if self.mutation_time.is_some() && inode.posix.accessed.is_none() {
+        if self.command.edit.time.is_some() && inode.posix.accessed.is_none() {
             inode.posix.accessed = Some(inode.modified());
         }
         inode.set_modified(time);
@@ -242,7 +202,7 @@ impl<'b> Tx<'b> {
 
     /// Allocates the number of a new inode.
     pub(super) fn next_ino(&mut self) -> Result<Ino, RowsError> {
-        match self.chosen_ino.take() {
+        match self.command.edit.chosen_ino.take() {
             Some(chosen) => Ok(chosen),
             None => self.count(|counters| advance(&mut counters.ino)).map(Ino),
         }

@@ -36,7 +36,7 @@ pub(crate) fn record(
     (path, to): (&FsPath, Option<&FsPath>),
     weight: Weight,
 ) -> Result<(), RowsError> {
-    let (Some(sender), Some(time_ms)) = (tx.sender, tx.change_ms) else {
+    let (Some(sender), Some(time_ms)) = (tx.command.sender(), tx.command.change_ms()) else {
         return Ok(());
     };
     let entry = AuditEntry {

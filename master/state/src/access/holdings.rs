@@ -33,7 +33,7 @@ pub(crate) fn charge(tx: &mut Tx<'_>, key: &Identity, held: Held) -> Result<(), 
 
 /// Counts `held` for the sender of the command, if its key is confined.
 pub(crate) fn charge_sender(tx: &mut Tx<'_>, held: Held) -> Result<(), ApplyError> {
-    match tx.sender.filter(|_| tx.rows().rights().is_some()) {
+    match tx.command.sender().filter(|_| tx.rows().rights().is_some()) {
         Some(sender) => charge(tx, &sender.key, held),
         None => Ok(()),
     }

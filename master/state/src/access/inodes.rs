@@ -126,7 +126,7 @@ pub(crate) fn require_own_pool(tx: &Tx<'_>, pool: Ino, chunk: ChunkId) -> Result
         Some(upload) if upload.open.contains(&chunk) => tx.get(&SessionOwnerKey(upload.session))?,
         Some(_) | None => None,
     };
-    match (owner, tx.sender) {
+    match (owner, tx.command.sender()) {
         (Some(SessionOwner(owner)), Some(sender)) if owner == sender.key => Ok(()),
         _ => Err(Refusal::ChunkNotOpen { chunk }.into()),
     }

@@ -29,7 +29,7 @@ pub(crate) fn used_up(
 ) -> Result<Option<usize>, RowsError> {
     let free = limit.saturating_sub(used);
     let applies = tx.world.level >= Feature::SharedTables.level() && tx.rows().rights().is_some();
-    match tx.sender.filter(|_| applies && (1..=used).contains(&free)) {
+    match tx.command.sender().filter(|_| applies && (1..=used).contains(&free)) {
         Some(sender) => Ok(Some(count(&sender.key)?).filter(|held| *held >= free)),
         None => Ok(None),
     }

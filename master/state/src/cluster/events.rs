@@ -113,7 +113,7 @@ pub(crate) fn record(tx: &mut Tx<'_>, event: &Event, change: &HealthChange) -> R
 /// Records that the sender of the current command has done what `text` says. Each master stores `text` **[format]**. This needs
 /// feature level 4.
 pub(crate) fn record_for_sender(tx: &mut Tx<'_>, text: &str, wall_ms: i64) -> Result<(), RowsError> {
-    let Some(sender) = tx.sender else {
+    let Some(sender) = tx.command.sender() else {
         return Ok(());
     };
     let name = sender.key.name_and_root().0;

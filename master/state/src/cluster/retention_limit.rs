@@ -20,7 +20,10 @@ const CLIENT_LIMIT_MS: u64 = 366 * 24 * 60 * 60 * 1000;
 
 /// Refuses a lock of `ms` milliseconds if that is beyond the limit.
 pub(crate) fn check(tx: &Tx<'_>, ms: u64) -> Result<(), ApplyError> {
-    let is_client = tx.sender.is_some_and(|sender| sender.key.role == Role::Client);
+    let is_client = tx
+        .command
+        .sender()
+        .is_some_and(|sender| sender.key.role == Role::Client);
     let default = (is_client && tx.world.level >= Feature::SafeDefaults.level()).then_some(CLIENT_LIMIT_MS);
     match tx.get(&RetentionLimitKey)?.map(|limit| limit.0).or(default) {
         Some(limit_ms) if limit_ms < ms => Err(VersionRefusal::BeyondLimit { limit_ms }.into()),

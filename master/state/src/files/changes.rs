@@ -361,7 +361,7 @@ pub(crate) fn update(
             .unwrap_or(1),
         false => inode.generation.saturating_add(1),
     };
-    let now = tx.mutation_time.unwrap_or_else(|| FileTime::from_ms(wall_ms));
+    let now = tx.command.edit.time.unwrap_or_else(|| FileTime::from_ms(wall_ms));
     tx.set_modified(&mut inode, now);
     inode.placed = arrival::now(tx);
     tx.put_changed(file, &mut inode);

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 
 use super::scope::SnapshotScope;
 use super::{pins, tracking};
+use crate::invocation::Purpose;
 use crate::key::{
     self, Attributes, Dentry, Extent, HistoryKey, Inode, Kind, OldValue, Revision, Total, Value as _, Versioned,
 };
@@ -84,7 +85,7 @@ pub(crate) fn preserve(tx: &mut Tx<'_>) -> Result<(), RowsError> {
 fn stamp_changes(tx: &mut Tx<'_>, newest: Revision) -> Result<OldValues, RowsError> {
     let (mut old, mut stamped) = (OldValues::new(), Vec::new());
     for (key, new) in tx.changes() {
-        let kind = Kind::of(key).filter(|kind| !tx.is_repair || *kind != Kind::Extent);
+        let kind = Kind::of(key).filter(|kind| tx.command.purpose != Purpose::Repair || *kind != Kind::Extent);
         let Some(stamp) = kind.and_then(Stamp::of) else {
             continue;
         };

@@ -43,7 +43,7 @@ pub(crate) fn run(
     command: &HolderCommand,
     wall_ms: i64,
 ) -> Result<Outcome, ApplyError> {
-    let key = &tx.sender.ok_or(Refusal::SenderUnknown)?.key;
+    let key = &tx.command.sender().ok_or(Refusal::SenderUnknown)?.key;
     match command {
         HolderCommand::Open { description } => return open(tx, key, description, wall_ms).map(Outcome::Holder),
         HolderCommand::Join(id) => {

@@ -17,6 +17,7 @@ use super::{ends, guard};
 use crate::commands::reply::{MirrorRefusal, Refusal};
 use crate::files::ranges;
 use crate::history;
+use crate::invocation::Purpose;
 use crate::key::{self, Body, ChunkKey, Extent, ExtentKey, HistoryKey, InodeKey, Key as _, Kind, Revision, Value as _};
 use crate::recovery::is_readable;
 use crate::replication::{chunk_lookup, chunks};
@@ -128,7 +129,7 @@ pub(super) fn repair(
         tx.put(&InodeKey(file), &inode);
     }
 
-    tx.is_repair = true;
+    tx.command.purpose = Purpose::Repair;
     let [from, to] = [*offset, offset + lost.length].map(|offset| ExtentKey::at(file, offset).encode());
     for (row, extent) in key::scan::<ExtentKey>(tx.rows(), &from, &to, EXTENTS_MAX)? {
         if let Some(new) = redirect(tx, extent, &lost, seal)? {

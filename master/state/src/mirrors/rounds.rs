@@ -18,6 +18,7 @@ use super::takeover::buckets;
 use super::{ROWS_MAX, content, has_safe_defaults, rescue};
 use crate::commands::reply::{MirrorRefusal, Refusal};
 use crate::history;
+use crate::invocation::Purpose;
 use crate::key::{InodeKey, Mirror, PendingWork, Revision};
 use crate::tx::{ApplyError, Tx, at_most};
 
@@ -45,9 +46,7 @@ pub(super) fn run(
     action: &RoundAction,
     bases: Bases,
 ) -> Result<Option<MirrorAnswer>, ApplyError> {
-    // Directories must keep the times of the source, and the source's audit trail already says who removed what.
-    tx.change_ms = None;
-    tx.is_verbatim = true;
+    tx.command.purpose = Purpose::MirrorRound;
     let kept = Kept::beside(tx, bases.root, &row.state.name, bases.wall_ms)?;
     let start = Start::new(
         row.state.rolls_back_from().unwrap_or(&row.state.base),

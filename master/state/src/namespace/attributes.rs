@@ -95,7 +95,7 @@ pub(crate) fn change_of(
         attributes.since = tx.moment();
         tx.put(&row, &attributes);
     }
-    if tx.change_ms.is_some() {
+    if tx.command.change_ms().is_some() {
         let mut inode = tx.require(&InodeKey(ino))?;
         tx.put_changed(ino, &mut inode);
     }

@@ -23,11 +23,11 @@ use crate::commands::reply::{Outcome, Refusal};
 use crate::files::upload_end::CommitChecksum;
 use crate::files::uploads::Owner;
 use crate::files::{chunk_pools, file_copies, ranges, upload_end, upload_targets, uploads};
+use crate::invocation::Original;
 use crate::key::{Body, InodeKey, KeptOpenKey, TrashKey};
 use crate::posix::{exchange, hard_links, new_files, sharing};
 use crate::read;
 use crate::rows::RowsError;
-use crate::tx::Original;
 use crate::tx::{ApplyError, Tx, at_most, if_allowed};
 use crate::versions::{actions, slot};
 
@@ -85,7 +85,7 @@ pub(crate) fn apply(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, wall_ms: i
     if let Some((file, _)) = kept {
         unlinked::keep_open(tx, file);
     }
-    tx.original = Original::among(&edit.options.attributes.changes);
+    tx.command.edit.original = Original::among(&edit.options.attributes.changes);
     let mut applied = act(tx, session, edit, &target, wall_ms)?;
     if let Some((file, path)) = kept {
         applied.is_kept_open = stays_open(tx, file, path)?;
@@ -97,7 +97,7 @@ pub(crate) fn apply(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, wall_ms: i
         }
         update(tx, path, entry.ino, &edit.options.attributes)?;
     }
-    tx.original = None;
+    tx.command.edit.original = None;
     Ok(applied)
 }
 

@@ -9,6 +9,7 @@ use super::{arrival, unlinked};
 use crate::assertions::deduct;
 use crate::commands::reply::Refusal;
 use crate::history::pins;
+use crate::invocation::Purpose;
 use crate::key::{
     self, Attributes, AttributesKey, Body, Dentry, DentryKey, Extent, ExtentKey, Inode, InodeKey, Key as _, Parent,
     PosixFields, Total, TotalKey,
@@ -220,7 +221,7 @@ pub(crate) fn duplicate(tx: &mut Tx<'_>, ino: Ino, inode: &Inode, path: &FsPath)
         // The chunks still count for the file that they were written for.
         content.degraded = 0;
     }
-    if tx.is_trial {
+    if tx.command.purpose == Purpose::Forecast {
         return Ok((number, copy));
     }
     for (row, extent) in key::scan_prefix::<ExtentKey>(tx.rows(), &ExtentKey::prefix(ino), usize::MAX)? {

@@ -67,14 +67,14 @@ pub(crate) fn plain_mode(tx: &Tx<'_>, number: u32) -> u32 {
 
 /// Returns the number that stands for the mode of a copy of `ino`, as that was at the revision `at`.
 pub(crate) fn mode_for_copy(tx: &Tx<'_>, ino: Ino, inode: &Inode, at: Option<Revision>) -> Result<u32, RowsError> {
-    if !tx.applies_permissions {
+    if !tx.command.applies_permissions() {
         return Ok(inode.mode);
     }
     let attributes = history::get(tx.rows(), &AttributesKey(ino), at)?.unwrap_or_default();
     let source = read(inode, &attributes);
     Ok(match has_former_rules(tx) {
         true => NewMode::copy_at_level_5(&source),
-        false => NewMode::copy(&source, NewEntry::File, tx.umask).encode(),
+        false => NewMode::copy(&source, NewEntry::File, tx.command.umask()).encode(),
     })
 }
 
@@ -88,7 +88,7 @@ pub(crate) fn mode_for_part(tx: &Tx<'_>, ino: Ino, inode: &Inode, at: Option<Rev
 
 /// Returns the permissions that `ino` passes on to a file that replaces it. Only a regular file does that.
 pub(super) fn of_replaced(tx: &Tx<'_>, ino: Ino) -> Result<Option<Permissions>, RowsError> {
-    if !tx.applies_permissions {
+    if !tx.command.applies_permissions() {
         return Ok(None);
     }
     let inode = tx.require(&InodeKey(ino))?;
@@ -117,7 +117,7 @@ impl Origin {
             Body::Directory => NewEntry::Directory,
             Body::Link { .. } => NewEntry::Symlink,
         };
-        let mut asked = NewMode::decode_with(inode.mode, kind, tx.umask);
+        let mut asked = NewMode::decode_with(inode.mode, kind, tx.command.umask());
         let Some(mut replaced) = self.replaced.filter(|_| kind == NewEntry::File) else {
             let directory = of(tx, self.directory, &tx.require(&InodeKey(self.directory))?)?;
             return Ok(decide(Intent::New(asked, Destination::In(&directory)), kind));
@@ -132,7 +132,7 @@ impl Origin {
 
 /// Gives the new entry `ino` its permissions. The mode of its `inode` is the number in the command. The caller stores the inode.
 pub(crate) fn inherit(tx: &mut Tx<'_>, origin: Origin, ino: Ino, inode: &mut Inode) -> Result<(), RowsError> {
-    if tx.applies_permissions {
+    if tx.command.applies_permissions() {
         let permissions = origin.permissions(tx, inode)?;
         store(tx, (ino, inode), &Attributes::default(), &permissions);
     } else {
@@ -144,7 +144,7 @@ pub(crate) fn inherit(tx: &mut Tx<'_>, origin: Origin, ino: Ino, inode: &mut Ino
 /// Applies [`AttributeChange::Inherit`] to the file `ino`, which has just been renamed.
 pub(super) fn inherit_again(tx: &mut Tx<'_>, origin: Origin, ino: Ino, mode: u32) -> Result<(), RowsError> {
     let mut inode = tx.require(&InodeKey(ino))?;
-    if tx.applies_permissions && inode.file().is_some() {
+    if tx.command.applies_permissions() && inode.file().is_some() {
         inode.mode = mode;
         let (permissions, old) = (origin.permissions(tx, &inode)?, tx.get(&AttributesKey(ino))?);
         store(tx, (ino, &mut inode), &old.unwrap_or_default(), &permissions);
@@ -156,7 +156,7 @@ pub(super) fn inherit_again(tx: &mut Tx<'_>, origin: Origin, ino: Ino, mode: u32
 /// Returns the mode of `ino` after [`AttributeChange::DropPrivileges`].
 pub(super) fn mode_without_privileges(tx: &Tx<'_>, ino: Ino) -> Result<u32, RowsError> {
     let inode = tx.require(&InodeKey(ino))?;
-    Ok(match tx.applies_permissions && inode.mode & SETGID != 0 {
+    Ok(match tx.command.applies_permissions() && inode.mode & SETGID != 0 {
         true => of(tx, ino, &inode)?.mode_without_privileges(),
         false => without_privileges(inode.mode),
     })
@@ -164,7 +164,7 @@ pub(super) fn mode_without_privileges(tx: &Tx<'_>, ino: Ino) -> Result<u32, Rows
 
 /// Clears the setuid and setgid bits of the file `ino` if `change` gives it an owner or a group, as `chown` does.
 pub(super) fn before_owner_change(tx: &mut Tx<'_>, ino: Ino, change: &AttributeChange) -> Result<(), RowsError> {
-    if matches!(change, AttributeChange::Owner { .. }) && tx.applies_permissions && !has_former_rules(tx) {
+    if matches!(change, AttributeChange::Owner { .. }) && tx.command.applies_permissions() && !has_former_rules(tx) {
         let (mut inode, mode) = (tx.require(&InodeKey(ino))?, mode_without_privileges(tx, ino)?);
         if inode.file().is_some() && inode.mode != mode {
             inode.mode = mode;
@@ -177,7 +177,7 @@ pub(super) fn before_owner_change(tx: &mut Tx<'_>, ino: Ino, change: &AttributeC
 /// Changes the mode of `ino` as `chmod` does.
 pub(super) fn set_mode(tx: &mut Tx<'_>, ino: Ino, mode: u32) -> Result<(), RowsError> {
     let mut inode = tx.require(&InodeKey(ino))?;
-    let attributes = match tx.applies_permissions {
+    let attributes = match tx.command.applies_permissions() {
         true => tx.get(&AttributesKey(ino))?,
         false => None,
     };
@@ -205,7 +205,7 @@ pub(super) fn accept_acls(
             matches!(change, AttributeChange::Set { name, .. } | AttributeChange::Create { name, .. } | AttributeChange::Replace { name, .. } if name == wanted)
         })
     };
-    if !tx.applies_permissions || !is_set(ACCESS_ACL) && !is_set(DEFAULT_ACL) {
+    if !tx.command.applies_permissions() || !is_set(ACCESS_ACL) && !is_set(DEFAULT_ACL) {
         return Ok(());
     }
     let mut inode = tx.require(&InodeKey(ino))?;

@@ -25,6 +25,7 @@ use super::{names, totals};
 use crate::access::inodes;
 use crate::access::paths::{self, Need};
 use crate::commands::reply::{Outcome, Refusal};
+use crate::invocation::Purpose;
 use crate::key::{
     self, Body, DentryKey, InodeKey, Key, Kind, Quota, QuotaKey, QuotasInUse, QuotasInUseKey, Reservation,
     ReservationKey, Total, TotalKey, Upload, Value,
@@ -103,7 +104,7 @@ pub(crate) type Excuse<'a> = dyn Fn(Ino, bool, u64) -> Result<bool, RowsError> +
 
 /// Does what [`check`] does, but accepts each excess that `is_excused`.
 pub(crate) fn check_except(tx: &Tx<'_>, is_excused: &Excuse<'_>) -> Result<(), ApplyError> {
-    if tx.is_removal || in_use(tx.rows())?.quotas == 0 {
+    if tx.command.purpose == Purpose::Removal || in_use(tx.rows())?.quotas == 0 {
         return Ok(());
     }
     let mut worst: Option<(u64, Refusal)> = None;

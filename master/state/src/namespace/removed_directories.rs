@@ -43,7 +43,7 @@ pub(super) fn remember(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, inode: &Inode) 
             .map(|rows| !rows.is_empty())
     };
     let is_wanted =
-        tx.mutation_time.is_some() && keep_ms > 0 && !(is_young && has_rows(&earlier)?) || has_rows(&below)?;
+        tx.command.edit.time.is_some() && keep_ms > 0 && !(is_young && has_rows(&earlier)?) || has_rows(&below)?;
     if !is_wanted || tx.get(&row)?.is_some() {
         return Ok(());
     }

@@ -99,7 +99,7 @@ pub(crate) fn bypass(tx: &mut Tx<'_>, path: &FsPath, recursive: bool, wall_ms: i
     if tx.rows().rights().is_some() {
         let found = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Keep, Need::Name)?;
         match require_to_bypass(tx, found, names::removable(tx.rows(), found, recursive)?) {
-            Err(ApplyError::Refused(_)) if tx.mutation_time.is_some() => return put(tx, path, recursive, wall_ms),
+            Err(ApplyError::Refused(_)) if tx.command.edit.time.is_some() => return put(tx, path, recursive, wall_ms),
             checked => checked?,
         }
     }

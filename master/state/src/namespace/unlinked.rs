@@ -93,7 +93,7 @@ pub(crate) fn keep(tx: &mut Tx<'_>, ino: Ino, inode: &Inode, path: Option<&FsPat
 
 /// Keeps a file that this command unlinks open from this moment on.
 pub(crate) fn keep_open(tx: &mut Tx<'_>, file: Ino) {
-    let (until, claimed_by) = (tx.now().plus(KEEP_OPEN_MS), tx.claimant);
+    let (until, claimed_by) = (tx.now().plus(KEEP_OPEN_MS), tx.command.claimant());
     tx.put(&KeptOpenKey(file), &KeptOpen { until, claimed_by });
 }
 
@@ -145,7 +145,7 @@ pub(crate) fn renew(tx: &mut Tx<'_>, ino: Ino, ms: u64) -> Result<(), RowsError>
 
 /// Returns whether `file` is kept open, and no other client than the sender of the command has claimed it.
 pub(crate) fn is_open_to_sender(tx: &Tx<'_>, file: Ino) -> Result<bool, RowsError> {
-    let is_sender = |client| tx.session.is_none_or(|session| session.client() == client);
+    let is_sender = |id| tx.command.client.is_none_or(|client| client.session.client() == id);
     let kept = tx.get(&KeptOpenKey(file))?;
     Ok(kept.is_some_and(|kept| kept.until > tx.now() && kept.claimed_by.is_none_or(is_sender)))
 }

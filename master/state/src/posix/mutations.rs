@@ -50,9 +50,9 @@ pub(crate) fn apply_all<'a>(
         other_names += base.map_or(0, |inode| inode.posix.other_names.len());
         at_most(other_names, HARD_LINKS_MAX)?;
         let creates = creates_inode(&edit.action)?;
-        (tx.mutation_time, tx.chosen_ino) = (Some(times.now), chosen);
+        (tx.command.edit.time, tx.command.edit.chosen_ino) = (Some(times.now), chosen);
         let applied = edits::apply(tx, session, edit, wall_ms)?;
-        if chosen.is_some() && (!creates || tx.chosen_ino.is_some()) {
+        if chosen.is_some() && (!creates || tx.command.edit.chosen_ino.is_some()) {
             return Err(Refusal::NotMutation.into());
         }
         if let Outcome::Entry(entry) = &applied.outcome {

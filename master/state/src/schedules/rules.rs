@@ -31,7 +31,10 @@ pub(crate) fn set(tx: &mut Tx<'_>, path: &FsPath, rules: &[ScheduleRule], wall_m
         rules: old,
         paths: old_paths,
     } = tx.get(&row)?.unwrap_or_default();
-    let is_operator = tx.sender.is_some_and(|sender| sender.key.role == Role::Operator);
+    let is_operator = tx
+        .command
+        .sender()
+        .is_some_and(|sender| sender.key.role == Role::Operator);
     if !is_operator && old.iter().any(|(rule, _)| rule.locked) {
         return Err(Refusal::Snapshot(SnapshotRefusal::OperatorsSchedule).into());
     }

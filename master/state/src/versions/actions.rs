@@ -10,6 +10,7 @@ use super::{archive, large_moves, large_restores, retention, rules, succession};
 use crate::access::{inodes, protection};
 use crate::cluster::retention_limit;
 use crate::commands::reply::{Outcome, VersionRefusal};
+use crate::invocation::Purpose;
 use crate::key::Deadline;
 use crate::namespace::{names, trash};
 use crate::read::metadata;
@@ -58,7 +59,7 @@ pub(crate) fn run(tx: &mut Tx<'_>, path: &FsPath, action: VersionAction) -> Resu
             let slot = slot.ok_or(VersionRefusal::NotVersioned)?;
             add_marker(tx, &slot, action == VersionAction::AddMarker)?;
             let marker = require(tx, path, None)?;
-            match tx.original {
+            match tx.command.edit.original {
                 Some(_) => names::answer(tx, path, marker.ino),
                 None => describe(tx, &marker),
             }
@@ -85,7 +86,7 @@ fn add_marker(tx: &mut Tx<'_>, slot: &Slot, uses_trash: bool) -> Result<(), Appl
     let Some(current) = slot::current(tx.rows(), path)? else {
         return succession::add_marker(tx, slot);
     };
-    tx.is_removal = true;
+    tx.command.purpose = Purpose::Removal;
     if !uses_trash {
         trash::require_to_bypass(tx, path, current.ino)?;
     }

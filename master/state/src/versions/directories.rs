@@ -114,7 +114,7 @@ impl Remembered {
 /// Remembers `inode`, which has just lost the name `path`, and the directories below it. Does nothing unless it is a directory with
 /// old versions.
 pub(crate) fn remember(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, inode: &Inode) -> Result<(), RowsError> {
-    if !inode.is_directory() || tx.is_verbatim || tx.world.level < Feature::TreeRestores.level() {
+    if !inode.is_directory() || tx.command.is_mirror_round() || tx.world.level < Feature::TreeRestores.level() {
         return Ok(());
     }
     let Some(slot) = Slot::of(tx.rows(), path)? else {

@@ -41,7 +41,7 @@ pub(super) fn is_published(
     version: &Version,
     other: Option<&Slot>,
 ) -> Result<bool, RowsError> {
-    match other.filter(|_| tx.mutation_time.is_some()) {
+    match other.filter(|_| tx.command.edit.time.is_some()) {
         Some(other) => may_move(tx, slot, version, Some(&other.path)),
         None => Ok(false),
     }

@@ -6,6 +6,7 @@ use gabion_protocol::ids::{Ino, MasterId};
 use gabion_protocol::path::FsPath;
 
 use super::{index, rules};
+use crate::invocation::Purpose;
 use crate::key::{self, InodeKey};
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::namespace::{names, quotas};
@@ -36,7 +37,7 @@ pub(crate) fn growth_left(rows: &dyn Rows, path: &FsPath, overwrites: bool) -> R
     };
     world.now = world.now.plus(DELAY_MS);
     let mut trial = Tx::new(world, rows);
-    trial.is_trial = true;
+    trial.command.purpose = Purpose::Forecast;
     let replaced = overwrites.then_some((0, content.length));
     match if_allowed(rules::before_write(&mut trial, file, replaced.as_slice()))? {
         Some(false) => Ok(Some(left)),

@@ -9,7 +9,8 @@ use gabion_protocol::messages::master::AttributeChange;
 use super::slot::Slot;
 use crate::access::inodes;
 use crate::commands::reply::VersionRefusal;
-use crate::tx::{ApplyError, Original, Tx};
+use crate::invocation::Original;
+use crate::tx::{ApplyError, Tx};
 
 impl Original {
     /// Returns the original that the `changes` of an edit describe, if there is one.

@@ -25,6 +25,7 @@ use crate::access::paths::Need;
 use crate::access::{audit, protection};
 use crate::commands::reply::{Outcome, Refusal, VersionRefusal};
 use crate::history::pins;
+use crate::invocation::Purpose;
 use crate::key::{self, AttributesKey, Dentry, DentryKey, InodeKey, Key as _, MirrorKey, TotalKey};
 use crate::lookup;
 use crate::namespace::symlinks::{self, FinalSymlink};
@@ -268,7 +269,7 @@ impl Move<'_> {
     /// Ends a move whose source has nothing left that can move, and returns the directory at the destination.
     fn finish(self, tx: &mut Tx<'_>, stand_in: Ino, progress: &Progress) -> Result<Ino, ApplyError> {
         // Nothing grows, although the source's own quota sees its entries return.
-        tx.is_removal = true;
+        tx.command.purpose = Purpose::Removal;
         let inode = tx.require(&InodeKey(stand_in))?;
         let can_return = !progress.is_merge
             && !progress.has_leftovers

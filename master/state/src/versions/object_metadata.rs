@@ -69,7 +69,7 @@ pub(crate) fn before_replacement(tx: &mut Tx<'_>, file: Ino, changes: &[Attribut
 /// `replaced` has the ranges that the write overwrites or cuts off.
 pub(super) fn drop_outdated(tx: &mut Tx<'_>, file: Ino, replaced: &[(u64, u64)]) -> Result<(), RowsError> {
     let (row, level) = (AttributesKey(file), tx.world.level);
-    if level < Feature::RewrittenObjects.level() || tx.is_verbatim {
+    if level < Feature::RewrittenObjects.level() || tx.command.is_mirror_round() {
         return Ok(());
     }
     let Some(mut attributes) = tx.get(&row)? else {
@@ -106,7 +106,7 @@ fn described_length(attributes: &Attributes) -> Option<u64> {
 pub(crate) fn after_change_of_owner(tx: &Tx<'_>, attributes: &mut Attributes, changes: &[AttributeChange]) {
     let publishes =
         |change: &AttributeChange| matches!(change, AttributeChange::Set { name, .. } if name == OBJECT_ACL);
-    if !tx.is_verbatim && !changes.iter().any(publishes) {
+    if !tx.command.is_mirror_round() && !changes.iter().any(publishes) {
         withdraw_public_access(tx, attributes);
     }
 }

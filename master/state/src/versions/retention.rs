@@ -116,7 +116,11 @@ pub(super) fn set(
     let new = retention.map(|new| (new.mode, Deadline::of_lock(now, new.until_ms)));
     if let Some((mode, until)) = new {
         let ms = Deadline::at(now, until.wall_ms).remaining_ms(now);
-        check_period(if tx.original.is_some() { ms.max(1) } else { ms })?;
+        check_period(if tx.command.edit.original.is_some() {
+            ms.max(1)
+        } else {
+            ms
+        })?;
         // A retention from before the limit can still be repeated or shortened.
         let old = version.active_retention(now);
         if old.is_none_or(|(old_mode, old)| old_mode != mode || old.wall_ms < until.wall_ms) {

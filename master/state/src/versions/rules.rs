@@ -21,7 +21,7 @@ use crate::tx::{ApplyError, Tx, if_allowed};
 
 /// Returns whether the command may concern any version.
 pub(super) fn apply(tx: &Tx<'_>) -> Result<bool, RowsError> {
-    Ok(!tx.is_verbatim && index::contains_versioned(tx.rows(), Ino::ROOT)?)
+    Ok(!tx.command.is_mirror_round() && index::contains_versioned(tx.rows(), Ino::ROOT)?)
 }
 
 /// Makes `inode` the newest version at `name`, which it is about to get. For a directory, this applies to each file below it.
@@ -70,7 +70,7 @@ pub(crate) fn arrive(
 fn enter(tx: &mut Tx<'_>, mut slots: Vec<Slot>, ino: Ino, inode: &mut Inode) -> Result<(), ApplyError> {
     let before = key::get(tx.base(), &InodeKey(ino))?;
     // A mount creates a file before it writes the content.
-    let mut draft_until = (tx.mutation_time.is_some() && before.is_none()).then(|| tx.now().plus(DRAFT_MS));
+    let mut draft_until = (tx.command.edit.time.is_some() && before.is_none()).then(|| tx.now().plus(DRAFT_MS));
     let (others, mut after) = (Slot::all_of(tx.rows(), inode.names())?, 0);
     slots.extend(others.iter().cloned());
     if let Some(version) = inode.version().filter(|_| !others.is_empty()) {
@@ -117,7 +117,7 @@ pub(crate) fn depart(
     why: Departure<'_>,
 ) -> Result<bool, ApplyError> {
     // A directory may have taken the last versioned one out of the root's count.
-    if tx.is_verbatim || !(inode.is_directory() || apply(tx)?) {
+    if tx.command.is_mirror_round() || !(inode.is_directory() || apply(tx)?) {
         return Ok(false);
     }
     let (slot, is_moved) = (Slot::of(tx.rows(), path)?, matches!(why, Departure::Moved(_)));

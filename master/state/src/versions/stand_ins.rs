@@ -65,7 +65,7 @@ pub(crate) fn refuse_unfinished(tx: &Tx<'_>, source: Ino, (parent, name): (Ino, 
 pub(crate) fn refuse_forgery(tx: &Tx<'_>, ino: Ino, attributes: &Attributes) -> Result<(), ApplyError> {
     if let Some(mark) = attributes.extended.get(MARK)
         && is_ordinary(tx)
-        && !tx.is_verbatim
+        && !tx.command.is_mirror_round()
         && tx.get(&AttributesKey(ino))?.unwrap_or_default().extended.get(MARK) != Some(mark)
     {
         return Err(Refusal::AttributeName.into());

@@ -15,10 +15,14 @@ const NUMBER_MS_MAX: i64 = 1 << 43;
 fn next(tx: &mut Tx<'_>, slots: &[Slot], after: u64) -> Result<Version, ApplyError> {
     let (mut newest, mut null_number) = (after, 0);
     let is_suspended = slots.iter().all(|slot| slot.settings.is_suspended);
-    let is_null = tx.original.map_or(is_suspended, |original| original.is_null);
+    let is_null = tx
+        .command
+        .edit
+        .original
+        .map_or(is_suspended, |original| original.is_null);
     for slot in slots {
         slot.archive_path(0)?;
-        if let Some(original) = tx.original {
+        if let Some(original) = tx.command.edit.original {
             original.check(tx, slot)?;
         }
         let previous = slot
@@ -42,7 +46,7 @@ fn next(tx: &mut Tx<'_>, slots: &[Slot], after: u64) -> Result<Version, ApplyErr
     Ok(Version {
         number,
         null_number: if is_null { number } else { null_number },
-        created_ms: tx.original.map_or(wall_ms, |original| original.created_ms),
+        created_ms: tx.command.edit.original.map_or(wall_ms, |original| original.created_ms),
         ..Version::default()
     })
 }
@@ -50,7 +54,7 @@ fn next(tx: &mut Tx<'_>, slots: &[Slot], after: u64) -> Result<Version, ApplyErr
 /// As [`next`], with the default retention.
 pub(super) fn next_file(tx: &mut Tx<'_>, slots: &[Slot], after: u64) -> Result<Version, ApplyError> {
     let version = Version {
-        retention: retention::by_default(tx, slots)?.filter(|_| tx.original.is_none()),
+        retention: retention::by_default(tx, slots)?.filter(|_| tx.command.edit.original.is_none()),
         ..next(tx, slots, after)?
     };
     for slot in slots {

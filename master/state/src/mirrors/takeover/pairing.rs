@@ -20,7 +20,9 @@ use crate::tx::{ApplyError, Tx, at_most};
 const EXCLUDED_MAX: usize = 64;
 
 fn is_operator(tx: &Tx<'_>) -> bool {
-    tx.sender.is_some_and(|sender| sender.key.role == Role::Operator)
+    tx.command
+        .sender()
+        .is_some_and(|sender| sender.key.role == Role::Operator)
 }
 
 /// Carries out an operator's `action` for `end`.

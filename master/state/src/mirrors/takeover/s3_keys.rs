@@ -233,7 +233,7 @@ pub fn guests(
 /// Withdraws the other sites' key `name` at the gateway whose root is `s3_root`. Returns how many mirrors had it.
 pub(in crate::mirrors) fn withdraw(tx: &mut Tx<'_>, s3_root: Ino, name: &str) -> Result<u32, ApplyError> {
     inodes::require(tx.rows(), s3_root, Right::Write)?;
-    let (mut count, sender) = (0, tx.sender.ok_or(Refusal::SenderUnknown)?);
+    let (mut count, sender) = (0, tx.command.sender().ok_or(Refusal::SenderUnknown)?);
     for mut served in served(tx.rows(), s3_root, &sender.key)? {
         let place = table::item_key(&served.row, ItemKind::S3Key, name);
         let is_valid = |taken: &key::Taken| !taken.is_withdrawn && matches!(taken.item, Some(Item::S3Key { .. }));
