@@ -50,6 +50,7 @@ mod commands;
 pub mod erasure;
 mod files;
 mod history;
+mod hooks;
 mod invocation;
 pub mod key;
 pub mod leases;
@@ -67,6 +68,7 @@ pub mod schedules;
 pub mod space;
 mod tx;
 pub mod versions;
+mod wiring;
 pub mod write_back;
 
 pub use cluster::deadlines::TICK_ROWS_MAX;
@@ -86,6 +88,7 @@ pub use namespace::{tree_copies, unlinked};
 pub use recovery::{restored, salvage};
 pub use replication::{balance, inventory, repair};
 pub use tx::{ApplyContext, LogAt, Tx};
+pub use wiring::load_context;
 
 use access::keys::Standing;
 use cluster::{clock, servers};
@@ -119,7 +122,7 @@ pub fn apply_bytes(batch: &mut Batch<'_>, at: LogAt, command: &[u8]) -> Result<R
 /// them alike. At a higher level other masters might know the command, and going on would make masters differ, so this
 /// fails instead.
 fn undecodable(batch: &Batch<'_>, at: LogAt) -> Result<Refusal, RowsError> {
-    if let Some(world) = ApplyContext::load(batch, at)? {
+    if let Some(world) = load_context(batch, at)? {
         level::check_known(world.level)?;
     }
     Ok(Refusal::Malformed)
@@ -130,7 +133,7 @@ fn undecodable(batch: &Batch<'_>, at: LogAt) -> Result<Refusal, RowsError> {
 /// # Errors
 /// [`RowsError`] if the rows below fail, are damaged, or are of a newer release; the process must stop.
 pub fn apply(batch: &mut Batch<'_>, at: LogAt, command: &Command) -> Result<Reply, RowsError> {
-    let Some(world) = ApplyContext::load(batch, at)? else {
+    let Some(world) = load_context(batch, at)? else {
         return Ok(match command {
             Command::Bootstrap(bootstrap) => begin(batch, at, bootstrap),
             _ => Reply(Err(Refusal::NotReady)),

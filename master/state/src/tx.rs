@@ -7,6 +7,7 @@ use gabion_protocol::ids::{ChunkId, Ino, MasterId, ReplicaNumber, ServerId, Stat
 use gabion_protocol::messages::master::FileTime;
 
 use super::commands::reply::{Refusal, VersionRefusal};
+use super::hooks::Hooks;
 use super::invocation::Invocation;
 use super::key::{
     self, ClockKey, Cluster, ClusterKey, Counters, CountersKey, Inode, InodeKey, Key, LevelKey, Replica, ReplicaState,
@@ -63,11 +64,12 @@ pub struct ApplyContext {
     pub(super) level: u32,
     /// The revision of the log entry, which values that this command changes get.
     pub(super) moment: Revision,
+    hooks: &'static dyn Hooks,
 }
 
 impl ApplyContext {
     /// Reads the context for the log entry `at`. Returns `None` before the cluster is initialised.
-    pub fn load(rows: &dyn Rows, at: LogAt) -> Result<Option<Self>, RowsError> {
+    pub(crate) fn load(rows: &dyn Rows, at: LogAt, hooks: &'static dyn Hooks) -> Result<Option<Self>, RowsError> {
         let Some(cluster) = key::get(rows, &ClusterKey)? else {
             return Ok(None);
         };
@@ -76,6 +78,7 @@ impl ApplyContext {
             now: key::require(rows, &ClockKey)?.now,
             level: key::require(rows, &LevelKey)?.level,
             moment: Revision(cluster.moment_base.saturating_add(at.index)),
+            hooks,
         }))
     }
 }
@@ -97,6 +100,11 @@ impl<'b> Tx<'b> {
             command: Invocation::default(),
             batch: Batch::new(base),
         }
+    }
+
+    /// Returns the points at which the core calls the features.
+    pub(crate) fn hooks(&self) -> &'static dyn Hooks {
+        self.world.hooks
     }
 
     /// Returns the rows as they were before the command.

@@ -28,7 +28,6 @@ use crate::recovery::restored;
 use crate::replication::{chunks, replicas};
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most};
-use crate::versions::rules;
 
 /// Changes a file, after checking the write lease where the change needs that.
 pub(crate) fn run(
@@ -96,7 +95,7 @@ fn splice(
         SpliceAt::Offset(offset) => offset,
     };
     let end = uploads::end_in_file(start, new.len())?;
-    rules::before_write(tx, file, &[(start, end.min(content.length))])?;
+    tx.hooks().before_write(tx, file, &[(start, end.min(content.length))])?;
     let cleared = clear(tx, file, start, end.min(content.length))?;
     let mut degraded = 0;
     for seal in seals {
@@ -137,7 +136,7 @@ fn append_shared(
     }
     let start = content.length;
     uploads::end_in_file(start, length)?;
-    rules::before_write(tx, file, &[])?;
+    tx.hooks().before_write(tx, file, &[])?;
     let held = tx.get(&ChunkKey(chunk))?.ok_or(Refusal::ChunkNotOpen { chunk })?;
     if (held.phase, held.owner) != (Phase::Sealed, file) {
         inodes::require_own_pool(tx, shared.stock, chunk)?;
@@ -235,7 +234,7 @@ fn truncate(tx: &mut Tx<'_>, file: Ino, asked: u64, wall_ms: i64) -> Result<Outc
     }
     let content = names::reachable(tx, file)?;
     // A file that one command can copy is also cut in one, because each further step would leave another version.
-    let is_copied = rules::before_write(tx, file, &[(asked, u64::MAX)])?;
+    let is_copied = tx.hooks().before_write(tx, file, &[(asked, u64::MAX)])?;
     let limit = if is_copied { VERSION_EXTENTS_MAX } else { BATCH_ROWS_MAX };
     let length = match asked < content.length && !is_copied {
         true => shortened(tx.rows(), file, asked, content.length)?,

@@ -12,11 +12,11 @@ use gabion_protocol::messages::master::{ChangedRange, RangeChanges, SealedChunk}
 use super::uploads::{self, Owner};
 use super::{changes, holes, write_leases};
 use crate::commands::reply::{Outcome, Refusal};
+use crate::hooks::WHOLE_FILE;
 use crate::key::{Content, Extent, ExtentKey};
 use crate::namespace::names;
 use crate::replication::chunks;
 use crate::tx::{ApplyError, Tx, at_most};
-use crate::versions::rules;
 
 /// Changes ranges and the length of `file`.
 pub(crate) fn write(
@@ -31,8 +31,10 @@ pub(crate) fn write(
     let length = length_after(write, old.length)?;
     let written_bytes: u64 = write.ranges.iter().map(|range| range.length).sum();
     match write.length == Some(written_bytes) {
-        true => rules::before_write(tx, file, &[rules::WHOLE_FILE])?,
-        false => rules::before_write(tx, file, &replaced_ranges(write, old.length, length))?,
+        true => tx.hooks().before_write(tx, file, &[WHOLE_FILE])?,
+        false => tx
+            .hooks()
+            .before_write(tx, file, &replaced_ranges(write, old.length, length))?,
     };
     let effect = replace_extents(tx, session, (file, &old), write, length)?;
     changes::update(

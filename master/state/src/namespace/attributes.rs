@@ -13,10 +13,9 @@ use super::symlinks::{self, FinalSymlink};
 use super::{arrival, names, permissions, revisions};
 use crate::access::paths::Need;
 use crate::commands::reply::{Outcome, Refusal};
+use crate::hooks::AttributeEdit;
 use crate::key::{Attributes, AttributesKey, InodeKey};
 use crate::tx::{ApplyError, Tx};
-use crate::versions::object_metadata::{self, ObjectMetadata};
-use crate::versions::{folders, settings, stand_ins};
 
 /// Changes the attributes of what a path leads to. Symlinks are followed.
 pub(crate) fn change(tx: &mut Tx<'_>, path: &FsPath, change: &AttributeChange) -> Result<Outcome, ApplyError> {
@@ -53,10 +52,8 @@ pub(crate) fn change_of(
         arrival::make_implicit(tx, ino)?;
     }
     let row = AttributesKey(ino);
-    let mut attributes = tx.get(&row)?.unwrap_or_default();
-    let former_owner = attributes.owner.clone();
-    let metadata = ObjectMetadata::of(tx, &attributes);
-    let was_marked = folders::is_marked(tx, &attributes);
+    let old = &tx.get(&row)?.unwrap_or_default();
+    let mut attributes = old.clone();
     let level = tx.world.level;
     for change in changes {
         apply(&mut attributes, path, change, level)?;
@@ -68,20 +65,14 @@ pub(crate) fn change_of(
                 .insert(name.clone(), tx.moment().0.to_be_bytes().into());
         }
     }
-    if attributes.owner != former_owner {
-        object_metadata::after_change_of_owner(tx, &mut attributes, changes);
-    }
     permissions::accept_acls(tx, ino, &mut attributes, changes)?;
-    stand_ins::refuse_forgery(tx, ino, &attributes)?;
-    if metadata.is_replaced_by(tx, &attributes) {
-        object_metadata::before_replacement(tx, ino, changes)?;
-    }
-    for change in changes {
-        if let AttributeChange::Versions(change) = change {
-            let is_marked = was_marked || folders::is_marked(tx, &attributes);
-            settings::change(tx, path, ino, is_marked, *change)?;
-        }
-    }
+    let edit = AttributeEdit {
+        path,
+        ino,
+        old,
+        changes,
+    };
+    tx.hooks().before_attributes(tx, edit, &mut attributes)?;
     if changes.contains(&AttributeChange::InheritGroup) {
         inherit_group(tx, path, ino, &mut attributes)?;
     }

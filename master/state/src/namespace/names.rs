@@ -18,25 +18,22 @@ use super::{removed_directories, unlinked};
 use crate::access::paths::{self, Need};
 use crate::access::{audit, inodes, protection};
 use crate::commands::reply::{Outcome, Refusal};
+use crate::hooks::{Departure, Intent};
 use crate::key::{Body, Content, Dentry, DentryKey, Inode, InodeKey, Total, TotalKey};
 use crate::lookup;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, if_allowed};
-use crate::versions::directories;
-use crate::versions::rules::{self, Departure};
-use crate::versions::stand_ins;
 
 /// As [`entries::attach`]. In a versioned directory, a file becomes the newest version at its path.
 pub(crate) fn link(tx: &mut Tx<'_>, parent: Ino, name: &str, ino: Ino, mut inode: Inode) -> Result<Inode, ApplyError> {
-    rules::arrive(tx, (parent, name), ino, &mut inode)?;
+    tx.hooks().named(tx, (parent, name), ino, &mut inode)?;
     Ok(entries::attach(tx, parent, name, ino, inode)?)
 }
 
 /// As [`entries::detach`]. A versioned directory keeps a copy of the file.
 pub(crate) fn unlink(tx: &mut Tx<'_>, path: &FsPath, ino: Ino) -> Result<(Inode, Weight), ApplyError> {
     let (mut inode, weight) = entries::detach(tx, path, ino)?;
-    rules::depart(tx, path, ino, &mut inode, Departure::Moved(None))?;
-    directories::remember(tx, path, ino, &inode)?;
+    tx.hooks().unnamed(tx, path, ino, &mut inode, Departure::Moved(None))?;
     Ok((inode, weight))
 }
 
@@ -132,7 +129,8 @@ pub(crate) fn rename(tx: &mut Tx<'_>, from: &FsPath, to: &FsPath, replace: bool)
     let parent = find_directory(tx.rows(), &above)?;
     if source.directory {
         protection::require_to_move(tx, from, source.ino)?;
-        stand_ins::refuse_unfinished(tx, source.ino, (parent, name))?;
+        let (source, to) = (source.ino, (parent, name));
+        tx.hooks().may_change(tx, Intent::MoveDirectory { source, to })?;
     }
     if let Some(target) = tx.get(&DentryKey::new(parent, name))? {
         // POSIX demands that both names stay if they lead to the same file.
@@ -142,8 +140,8 @@ pub(crate) fn rename(tx: &mut Tx<'_>, from: &FsPath, to: &FsPath, replace: bool)
         make_way(tx, source, target, to, replace)?;
     }
     let (mut inode, weight) = entries::detach(tx, from, source.ino)?;
-    rules::depart(tx, from, source.ino, &mut inode, Departure::Moved(Some(to)))?;
-    directories::remember(tx, from, source.ino, &inode)?;
+    tx.hooks()
+        .unnamed(tx, from, source.ino, &mut inode, Departure::Moved(Some(to)))?;
     if !weight.fits(to) {
         return Err(Refusal::PathsTooLong.into());
     }
@@ -244,13 +242,12 @@ pub(crate) fn remove(tx: &mut Tx<'_>, path: &FsPath, recursive: bool) -> Result<
 pub(crate) fn discard(tx: &mut Tx<'_>, ino: Ino, path: &FsPath, action: AuditAction) -> Result<Weight, ApplyError> {
     let (mut inode, weight) = entries::detach(tx, path, ino)?;
     audit::record(tx, action, (path, None), weight)?;
-    directories::remember(tx, path, ino, &inode)?;
     removed_directories::remember(tx, path, ino, &inode)?;
     let why = match action {
         AuditAction::Replace => Departure::Replaced,
         _ => Departure::Removed,
     };
-    if !rules::depart(tx, path, ino, &mut inode, why)? {
+    if !tx.hooks().unnamed(tx, path, ino, &mut inode, why)? {
         entries::release(tx, ino, inode, path)?;
     }
     Ok(weight)

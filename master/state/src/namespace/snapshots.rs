@@ -30,11 +30,11 @@ use crate::commands::refusal::SnapshotRefusal;
 use crate::commands::reply::{Outcome, Refusal};
 use crate::history;
 use crate::history::pins::{self, Origin};
+use crate::hooks::Intent;
 use crate::key::{
     self, Deadline, Inode, InodeKey, Key, Revision, Snapshot, SnapshotDeadlines, SnapshotKey, SnapshotRef, TotalKey,
 };
 use crate::lookup;
-use crate::mirrors::guard;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx};
 
@@ -255,7 +255,7 @@ pub(crate) fn lock(
     wall_ms: i64,
 ) -> Result<Outcome, ApplyError> {
     let (row, mut snapshot, _) = find(tx.rows(), path, name)?;
-    guard::refuse_in_rehearsal(tx.rows(), row.root)?;
+    tx.hooks().may_change(tx, Intent::LockSnapshot(row.root))?;
     let now = tx.clocks(wall_ms);
     let new = match end {
         LockEnd::AfterMs(ms) => Deadline::after(now, ms),

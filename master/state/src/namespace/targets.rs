@@ -10,9 +10,9 @@ use super::symlinks::{self, FinalSymlink, ResolvedPath};
 use crate::access::inodes;
 use crate::access::paths::Need;
 use crate::commands::reply::{Outcome, Refusal};
+use crate::hooks::Intent;
 use crate::key::{Body, Content, Dentry, DentryKey, Inode};
 use crate::lookup;
-use crate::mirrors::guard;
 use crate::tx::{ApplyError, Tx};
 
 /// Where a file or symlink is to appear, and what may be changed for that.
@@ -135,7 +135,7 @@ pub(crate) fn check_target(
     let way = symlinks::walk_writable(tx.rows(), path, place.last, Need::Name)?;
     // A mirror gets the chunks for its own target from such an upload.
     if !matches!(room, SizeHint::Overwritten) {
-        guard::require_writable(tx.rows(), way.nearest())?;
+        tx.hooks().may_change(tx, Intent::BeginWrite(way.nearest()))?;
     }
     match occupant(tx, &way.path, options.parents)? {
         Some(older) => Ok(check_replaceable(older, &way.path, options.replace)?),

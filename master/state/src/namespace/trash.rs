@@ -37,7 +37,6 @@ use crate::lookup;
 use crate::posix::hard_links;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most, if_allowed};
-use crate::versions::rules;
 
 /// Sets how long removals can be undone, unless that is set already.
 pub(crate) fn begin(tx: &mut Tx<'_>, keep_ms: u64) -> Result<Outcome, RowsError> {
@@ -55,7 +54,7 @@ pub(crate) fn put(tx: &mut Tx<'_>, path: &FsPath, recursive: bool, wall_ms: i64)
     }
     let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Keep, Need::Name)?;
     let ino = names::removable(tx.rows(), path, recursive)?;
-    if rules::govern_removal(tx, path, ino)? {
+    if tx.hooks().replaces_trash(tx, path, ino)? {
         return names::remove(tx, path, recursive);
     }
     if !hard_links::fits_trash(&tx.require(&InodeKey(ino))?) {
@@ -111,7 +110,7 @@ pub(crate) fn require_to_bypass(tx: &Tx<'_>, path: &FsPath, ino: Ino) -> Result<
     if let Err(denial) = protection::require(tx, path)
         && terms(tx.rows())?.keep_ms > 0
         && !(tx.require(&InodeKey(ino))?.is_directory() && entries::is_empty(tx.rows(), ino)?)
-        && !rules::govern_removal(tx, path, ino)?
+        && !tx.hooks().replaces_trash(tx, path, ino)?
     {
         return Err(denial.into());
     }

@@ -25,11 +25,11 @@ use crate::access::{inodes, room};
 use crate::commands::reply::{Outcome, Refusal, VersionRefusal};
 use crate::files::uploads::{self, Owner};
 use crate::history::pins::{self, Origin};
+use crate::hooks::Intent;
 use crate::key::{
     self, Attributes, AttributesKey, Body, Content, Dentry, DentryKey, Extent, ExtentKey, Frame, HistoryKey, Inode,
     InodeKey, Key, Parent, PartFile, Revision, SnapshotRef, Total, TotalKey, TreeCopy, TreeCopyKey,
 };
-use crate::mirrors::guard;
 use crate::replication::chunks;
 use crate::rows::RowsError;
 use crate::tx::{ApplyError, Tx};
@@ -80,7 +80,7 @@ fn begin(
 ) -> Result<Outcome, ApplyError> {
     let source = &symlinks::walk(tx.rows(), source, FinalSymlink::Follow)?.path;
     let way = symlinks::walk_writable(tx.rows(), to, FinalSymlink::Keep, Need::Name)?;
-    guard::require_writable(tx.rows(), way.nearest())?;
+    tx.hooks().may_change(tx, Intent::BeginWrite(way.nearest()))?;
     let to = &way.path;
     let original = match snapshots::resolve(tx.rows(), source, FinalSymlink::Follow)? {
         ResolvedEntry::Entry(place) if place.inode.is_directory() => place,

@@ -17,7 +17,6 @@ use crate::read::{self, Place};
 use crate::replication::chunks;
 use crate::rows::RowsError;
 use crate::tx::{ApplyError, Tx};
-use crate::versions::rules;
 use crate::{history, lookup};
 
 /// Replaces bytes of `file` with `range`, or with its beginning, and returns how many. That is 0 only if the range is empty or
@@ -47,7 +46,7 @@ pub(crate) fn share(
     }
     let (pieces, length) = pieces(tx, &source, range.source_offset, asked)?;
     let (start, end) = (range.offset, uploads::end_in_file(range.offset, length)?);
-    rules::before_write(tx, file, &[(start, end)])?;
+    tx.hooks().before_write(tx, file, &[(start, end)])?;
     // The references come first, because the range that is cleared may hold the only other ones.
     for (_, extent) in &pieces {
         chunks::add_reference(tx, extent.chunk)?;

@@ -17,10 +17,10 @@ use super::chunks;
 use crate::commands::reply::{Outcome, Refusal};
 use crate::files::uploads;
 use crate::history::SnapshotScope;
+use crate::hooks::Intent;
 use crate::key::{self, Body, ChunkKey, ExtentKey, InodeKey, Key as _};
 use crate::namespace::names;
 use crate::tx::{ApplyError, Tx};
-use crate::versions::retention;
 
 /// Sets the wanted number of replicas to `asked` for a file, and for at most [`BATCH_ROWS_MAX`] of its chunks from the
 /// offset `from` on.
@@ -29,7 +29,7 @@ pub(crate) fn set(tx: &mut Tx<'_>, file: Ino, asked: u8, from: u64) -> Result<Ou
         return Err(Refusal::Replicas { asked }.into());
     }
     if asked < names::reachable(tx, file)?.replicas {
-        retention::refuse_locked(tx, file)?;
+        tx.hooks().may_change(tx, Intent::ReduceReplicas(file))?;
     }
     let (begin, end) = ExtentKey::range_from(file, from);
     let mut extents = key::scan::<ExtentKey>(tx.rows(), &begin, &end, BATCH_ROWS_MAX + 1)?;

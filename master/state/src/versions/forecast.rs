@@ -5,13 +5,14 @@
 use gabion_protocol::ids::{Ino, MasterId};
 use gabion_protocol::path::FsPath;
 
-use super::{index, rules};
+use super::index;
 use crate::invocation::Purpose;
 use crate::key::{self, InodeKey};
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::namespace::{names, quotas};
 use crate::rows::Rows;
-use crate::tx::{ApplyContext, ApplyError, LogAt, Tx, if_allowed};
+use crate::tx::{ApplyError, LogAt, Tx, if_allowed};
+use crate::wiring::load_context;
 
 /// How much later the write is assumed to arrive. A draft may become permanent while a mount buffers the write.
 const DELAY_MS: u64 = 15_000;
@@ -32,14 +33,14 @@ pub(crate) fn growth_left(rows: &dyn Rows, path: &FsPath, overwrites: bool) -> R
         leader: MasterId(0),
     };
     let content = key::require(rows, &InodeKey(file))?.file();
-    let Some((content, mut world)) = content.zip(ApplyContext::load(rows, unlogged)?) else {
+    let Some((content, mut world)) = content.zip(load_context(rows, unlogged)?) else {
         return Ok(Some(left));
     };
     world.now = world.now.plus(DELAY_MS);
     let mut trial = Tx::new(world, rows);
     trial.command.purpose = Purpose::Forecast;
     let replaced = overwrites.then_some((0, content.length));
-    match if_allowed(rules::before_write(&mut trial, file, replaced.as_slice()))? {
+    match if_allowed(trial.hooks().before_write(&mut trial, file, replaced.as_slice()))? {
         Some(false) => Ok(Some(left)),
         Some(true) if if_allowed(quotas::check(&trial))?.is_some() => quotas::growth_left(trial.rows(), path).map(Some),
         Some(true) | None => Ok(None),

@@ -8,6 +8,7 @@
 //! | `index`, `slot` | finding the versioned directory above a path, and the versions at that path |
 //! | `archive` | adding files to the archive, and taking them out |
 //! | `rules` | what happens when a file gets a name, loses one, or is written to |
+//! | `attribute_rules` | what happens when attributes change |
 //! | `succession` | the number and the retention of a new version; delete markers |
 //! | `imports` | versions that keep the time which they had in another store |
 //! | `trees`, `large_moves`, `stand_ins` | moving a directory in one command, and in several |
@@ -27,6 +28,7 @@
 
 pub(crate) mod actions;
 mod archive;
+pub(crate) mod attribute_rules;
 pub(crate) mod directories;
 mod drafts;
 pub(crate) mod folders;

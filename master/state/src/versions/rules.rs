@@ -1,4 +1,4 @@
-//! Keeps versions. Every command calls these functions when a file gets a name, loses one, or is written to.
+//! Keeps versions. The core calls these functions through its hooks when a file gets a name, loses one, or is written to.
 //!
 //! A file with hard links is the current version at each of its versioned paths, under one number. Each path has its own old
 //! versions.
@@ -13,6 +13,7 @@ use super::slot::Slot;
 use super::succession::{add_marker, cover, next_file};
 use super::{archive, drafts, folders, index, is_ordinary, object_metadata, trees};
 use crate::commands::reply::{Refusal, VersionRefusal};
+use crate::hooks::{Departure, WHOLE_FILE};
 use crate::key::{self, Inode, InodeKey, Parent, Version};
 use crate::namespace::totals::Weight;
 use crate::namespace::unlinked;
@@ -95,16 +96,6 @@ fn enter(tx: &mut Tx<'_>, mut slots: Vec<Slot>, ino: Ino, inode: &mut Inode) -> 
 /// Returns whether `inode` is a directory with files below it.
 fn is_tree(tx: &Tx<'_>, ino: Ino, inode: &Inode) -> Result<bool, RowsError> {
     Ok(inode.is_directory() && Weight::of(tx.rows(), ino, inode)?.files > 0)
-}
-
-/// Why an inode has lost a name.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Departure<'a> {
-    /// The inode gets another name, or goes to the trash. A plain rename gives the new path.
-    Moved(Option<&'a FsPath>),
-    /// Another inode gets the name.
-    Replaced,
-    Removed,
 }
 
 /// Keeps the version that `inode` was at `path`, which it has just lost. For a directory, this applies to each file below it.
@@ -206,9 +197,6 @@ pub(crate) fn govern_removal(tx: &Tx<'_>, path: &FsPath, ino: Ino) -> Result<boo
     let other = others.iter().find(|other| other.path != *path);
     Ok(!is_ordinary(tx) || is_kept(slot.settings, &version) && !drafts::is_published(tx, &slot, &version, other)?)
 }
-
-/// The range that a write replaces if it empties the file first, as `O_TRUNC` does.
-pub(crate) const WHOLE_FILE: (u64, u64) = (0, u64::MAX);
 
 /// Keeps the version that `file` holds, and removes the metadata that the write makes untrue. Returns whether the archive has
 /// got a copy.

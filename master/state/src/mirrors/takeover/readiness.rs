@@ -12,7 +12,8 @@ use crate::commands::reply::MirrorRefusal;
 use crate::key::{self, AttributesKey, DentryKey, Takeover, TakeoverKey};
 use crate::mirrors::ends;
 use crate::rows::{Rows, RowsError};
-use crate::tx::{ApplyContext, ApplyError, LogAt, Tx};
+use crate::tx::{ApplyError, LogAt, Tx};
+use crate::wiring::load_context;
 
 /// The most bytes of gaps in an answer.
 const GAP_BYTES_MAX: usize = 64 << 10;
@@ -35,7 +36,7 @@ pub fn show(rows: &dyn Rows, end: MirrorEnd) -> Result<Readiness, ApplyError> {
         )),
         Some(takeover) => {
             let (index, term, leader) = (0, 0, MasterId(0));
-            let world = ApplyContext::load(rows, LogAt { index, term, leader })?.ok_or(MirrorRefusal::Unknown)?;
+            let world = load_context(rows, LogAt { index, term, leader })?.ok_or(MirrorRefusal::Unknown)?;
             found = install::run(
                 &mut Tx::new(world, rows),
                 (&row, &takeover),

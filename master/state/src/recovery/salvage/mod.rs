@@ -25,7 +25,6 @@ use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::namespace::{attributes, names, targets};
 use crate::replication::chunks;
 use crate::tx::{ApplyError, Tx, at_most};
-use crate::versions::rules;
 
 /// The permission bits of a salvaged file. The original ones are lost, so only the owner may read it.
 const MODE: u32 = 0o600;
@@ -90,7 +89,7 @@ fn unfinished(tx: &Tx<'_>, step: &SalvageStep) -> Result<Ino, ApplyError> {
 /// Adopts the chunks of a step, and adds its extents to the end of `file`.
 fn extend(tx: &mut Tx<'_>, file: Ino, step: &SalvageStep, modified_ms: i64) -> Result<(), ApplyError> {
     let content = names::reachable(tx, file)?;
-    rules::before_write(tx, file, &[])?;
+    tx.hooks().before_write(tx, file, &[])?;
     uploads::end_in_file(step.end, 0)?;
     let mut degraded = 0;
     for found in &step.chunks {
