@@ -482,7 +482,7 @@ fn carry_out(tx: &mut Tx<'_>, request: &ClientRequest) -> Result<Outcome, ApplyE
         ClientCommand::Holder(command) => locks::holders::run(tx, session, command, request.wall_ms),
         ClientCommand::Mirror(command) => mirrors::roles::run(tx, session, command, request.wall_ms),
         ClientCommand::Mutate(mutations) => posix::mutations::run(tx, session, mutations, request.wall_ms),
-        ClientCommand::WriteBack(command) => write_back::run(tx, session, command, request.wall_ms),
+        ClientCommand::WriteBack(command) => write_back::commands::run(tx, session, command, request.wall_ms),
     }
 }
 
@@ -523,8 +523,8 @@ fn begin(batch: &mut Batch<'_>, at: LogAt, bootstrap: &Bootstrap) -> Reply {
 
 /// Returns whether the settings that the operator chose are within their limits.
 fn settings_are_sound(settings: &Settings) -> bool {
-    uploads::replicas_fit(settings.replicas)
-        && uploads::chunk_bytes_fit(settings.chunk_bytes)
+    settings::replicas_fit(settings.replicas)
+        && settings::chunk_bytes_fit(settings.chunk_bytes)
         && settings.session_ms > 0
         && settings.upload_lease_ms > 0
 }

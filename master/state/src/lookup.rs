@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use gabion_protocol::access::Right;
 use gabion_protocol::ids::{Ino, StateTime};
 use gabion_protocol::limits::{CHUNK_BYTES_MAX, DEPTH_MAX, LIST_PAGE_MAX};
+use gabion_protocol::messages::master::mirrors::MIRRORS_MAX;
 use gabion_protocol::messages::master::{Entry, EntryKind};
 use gabion_protocol::path::FsPath;
 
@@ -252,4 +253,10 @@ pub fn upload(rows: &dyn Rows, ino: Ino) -> Result<Option<Upload>, RowsError> {
         Some(Body::Upload(upload)) => Some(upload),
         Some(Body::Directory | Body::File(_) | Body::Link { .. }) | None => None,
     })
+}
+
+/// Returns the ends of mirrors at the directory `root`.
+pub(crate) fn mirrors_at(rows: &dyn Rows, root: Ino) -> Result<impl Iterator<Item = key::Mirror>, RowsError> {
+    let ends = key::scan_prefix::<key::MirrorKey>(rows, &key::MirrorKey::prefix(root), MIRRORS_MAX)?;
+    Ok(ends.into_iter().map(|(_, row)| row))
 }

@@ -5,12 +5,11 @@
 
 use gabion_protocol::Feature;
 use gabion_protocol::health::Event;
-use gabion_protocol::limits::HEALTH_TEXT_BYTES_MAX;
+use gabion_protocol::limits::{self, HEALTH_TEXT_BYTES_MAX};
 use serde::{Deserialize, Serialize};
 
 use super::events::{self, HealthChange};
 use crate::commands::reply::{Outcome, Refusal};
-use crate::files::uploads;
 use crate::key::{self, ClusterKey, FileDefaults, OperatorSettings, OperatorSettingsKey, TrashTerms, TrashTermsKey};
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most};
@@ -48,7 +47,7 @@ pub(crate) fn change(tx: &mut Tx<'_>, update: &SettingUpdate, event: &Event) -> 
     };
     at_most(set.values.len(), SETTINGS_MAX)?;
     if let Some(defaults) = update.defaults {
-        if !uploads::replicas_fit(defaults.replicas) || !uploads::chunk_bytes_fit(defaults.chunk_bytes) {
+        if !replicas_fit(defaults.replicas) || !chunk_bytes_fit(defaults.chunk_bytes) {
             return Err(Refusal::Settings.into());
         }
         set.initial.get_or_insert(file_defaults(tx.rows())?);
@@ -98,4 +97,15 @@ pub fn file_defaults(rows: &dyn Rows) -> Result<FileDefaults, RowsError> {
         chunk_bytes: settings.chunk_bytes,
         trash_ms: key::get(rows, &TrashTermsKey)?.unwrap_or_default().keep_ms,
     })
+}
+
+/// Returns whether a file may have this number of replicas.
+pub(crate) fn replicas_fit(replicas: u8) -> bool {
+    (1..=limits::REPLICAS_MAX).contains(&replicas)
+}
+
+/// Returns whether chunks may have this length: whole blocks, within the limits.
+pub(crate) fn chunk_bytes_fit(bytes: u64) -> bool {
+    (limits::CHUNK_BYTES_MIN..=limits::CHUNK_BYTES_MAX).contains(&bytes)
+        && bytes.is_multiple_of(limits::BLOCK_BYTES as u64)
 }

@@ -14,6 +14,7 @@ use gabion_protocol::path::FsPath;
 use super::upload_targets;
 use crate::access::paths::{self, Need};
 use crate::access::{holdings, inodes};
+use crate::cluster::settings::{chunk_bytes_fit, replicas_fit};
 use crate::commands::reply::{GrantedChunk, Outcome, Refusal};
 use crate::key::{
     Body, Content, Extent, ExtentKey, Held, Inode, InodeKey, KeyOnly, Parent, Settings, Upload, UploadLeaseKey,
@@ -99,17 +100,6 @@ impl Owner {
             }
         }
     }
-}
-
-/// Returns whether a file may have this number of replicas.
-pub(crate) fn replicas_fit(replicas: u8) -> bool {
-    (1..=limits::REPLICAS_MAX).contains(&replicas)
-}
-
-/// Returns whether chunks may have this length: whole blocks, within the limits.
-pub(crate) fn chunk_bytes_fit(bytes: u64) -> bool {
-    (limits::CHUNK_BYTES_MIN..=limits::CHUNK_BYTES_MAX).contains(&bytes)
-        && bytes.is_multiple_of(limits::BLOCK_BYTES as u64)
 }
 
 /// Returns the content of a new file without bytes, stored as `options` ask, and otherwise as `settings` say.

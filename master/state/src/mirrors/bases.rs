@@ -3,7 +3,6 @@
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::mirrors::MirrorSnapshot;
 
-use super::guard;
 use crate::access::room;
 use crate::history;
 use crate::history::pins::Origin;
@@ -29,7 +28,7 @@ impl Bases {
 
     /// Takes a snapshot of a source, which may be in a round as the target of another mirror.
     pub(super) fn take_consistent(self, tx: &mut Tx<'_>, mirror: &str) -> Result<MirrorSnapshot, ApplyError> {
-        let at = guard::last_complete(tx.rows(), self.root)?;
+        let at = snapshots::last_complete_round(tx.rows(), self.root)?;
         self.take_at(tx, "mirror", mirror, at)
     }
 

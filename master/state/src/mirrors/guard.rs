@@ -9,9 +9,10 @@ use gabion_protocol::messages::master::mirrors::{MIRRORS_MAX, MirrorRole};
 use crate::commands::reply::{MirrorRefusal, Refusal};
 use crate::history::{self, inode_of};
 use crate::key::{
-    self, Attributes, AttributesKey, Body, Inode, InodeKey, Key as _, Kind, Mirror, MirrorKey, ReadOnlyTrees,
-    ReadOnlyTreesKey, Revision, SnapshotKey, TakeoverKey,
+    self, Attributes, AttributesKey, Body, Inode, InodeKey, Key as _, Kind, MirrorKey, ReadOnlyTrees, ReadOnlyTreesKey,
+    Revision, SnapshotKey, TakeoverKey,
 };
+use crate::lookup;
 use crate::rows::{Rows, RowsError, changes_of_kind};
 use crate::tx::{ApplyError, Tx};
 
@@ -96,23 +97,12 @@ pub(crate) fn refuse_in_rehearsal(rows: &dyn Rows, directory: Ino) -> Result<(),
     }
 }
 
-fn ends_at(rows: &dyn Rows, root: Ino) -> Result<impl Iterator<Item = Mirror>, RowsError> {
-    let ends = key::scan_prefix::<MirrorKey>(rows, &MirrorKey::prefix(root), MIRRORS_MAX)?;
-    Ok(ends.into_iter().map(|(_, row)| row))
-}
-
-/// Returns the revision of the last complete round if `root` is a target in the middle of another. A new snapshot shows that revision.
-pub(crate) fn last_complete(rows: &dyn Rows, root: Ino) -> Result<Option<Revision>, RowsError> {
-    let busy = ends_at(rows, root)?.find(|row| row.state.round.is_some());
-    Ok(busy.map(|row| Revision(row.state.base.revision)))
-}
-
 /// Refuses a command that has changed a read-only tree, or has removed a snapshot that a mirror needs.
 pub(crate) fn check(tx: &Tx<'_>) -> Result<(), ApplyError> {
     let before = tx.base();
     for (row, _) in changes_of_kind(tx.changes(), Kind::Snapshot as u8).filter(|(_, value)| value.is_none()) {
         let SnapshotKey { root, name } = key::decode(row)?;
-        if ends_at(before, root)?.any(|row| row.state.snapshots().any(|needed| needed.name == name)) {
+        if lookup::mirrors_at(before, root)?.any(|row| row.state.snapshots().any(|needed| needed.name == name)) {
             return Err(MirrorRefusal::SnapshotNeeded.into());
         }
     }

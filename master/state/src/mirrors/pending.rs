@@ -8,8 +8,8 @@ use gabion_protocol::permissions::{ACCESS_ACL, WINDOWS_ACL};
 
 use super::kept;
 use super::retained::Start;
+use crate::cluster::settings;
 use crate::commands::reply::{Outcome, Refusal};
-use crate::files::uploads;
 use crate::history;
 use crate::key::{Attributes, AttributesKey, Body, ClosedInode, InodeKey, PendingWork};
 use crate::namespace::entries;
@@ -78,7 +78,7 @@ pub(super) fn set_replicas(
     start: &Start,
     (file, asked): (Ino, u8),
 ) -> Result<(), ApplyError> {
-    if !uploads::replicas_fit(asked) {
+    if !settings::replicas_fit(asked) {
         return Err(Refusal::Replicas { asked }.into());
     }
     let mut inode = tx.require(&InodeKey(file))?;

@@ -33,7 +33,6 @@ use crate::key::{
 use crate::lookup;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, if_allowed};
-use crate::versions::rules;
 use crate::versions::slot::Slot;
 
 /// Returns how many quotas and reservations there are.
@@ -255,7 +254,7 @@ fn place(rows: &dyn Rows, path: &FsPath) -> Result<Place, RowsError> {
                 let inode = key::require(rows, &InodeKey(dentry.ino))?;
                 let versioned = Slot::of(rows, &led)?.zip(inode.version());
                 if let Body::File(content) = inode.body
-                    && !versioned.is_some_and(|(slot, version)| rules::is_kept(slot.settings, &version))
+                    && !versioned.is_some_and(|(slot, version)| slot.keeps(&version))
                 {
                     place.replaced = content.length;
                 }

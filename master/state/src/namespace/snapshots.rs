@@ -24,8 +24,7 @@ use super::totals::Weight;
 use crate::access::paths::{self, Need};
 use crate::access::{audit, room};
 use crate::cluster::{events, retention_limit};
-use crate::commands::client_command::rules;
-use crate::commands::command::ClientCommand;
+use crate::commands::client_command::{ClientCommand, rules};
 use crate::commands::refusal::SnapshotRefusal;
 use crate::commands::reply::{Outcome, Refusal};
 use crate::history;
@@ -172,8 +171,15 @@ pub(crate) fn insert(
     created_ms: i64,
     deadlines: SnapshotDeadlines,
 ) -> Result<Snapshot, ApplyError> {
-    let at = guard::last_complete(tx.rows(), row.root)?;
+    let at = last_complete_round(tx.rows(), row.root)?;
     insert_as_of(tx, row, (at, origin(deadlines)), created_ms, deadlines)
+}
+
+/// Returns the revision of the last complete round if `root` is a mirror's target in the middle of another. A new snapshot shows
+/// that revision.
+pub(crate) fn last_complete_round(rows: &dyn Rows, root: Ino) -> Result<Option<Revision>, RowsError> {
+    let busy = lookup::mirrors_at(rows, root)?.find(|row| row.state.round.is_some());
+    Ok(busy.map(|row| Revision(row.state.base.revision)))
 }
 
 /// Takes the snapshot `row` of the live tree, or `at` the revision of another snapshot.

@@ -33,7 +33,7 @@ use crate::key::{
 use crate::replication::chunks;
 use crate::rows::RowsError;
 use crate::tx::{ApplyError, Tx};
-use crate::versions::{self, Slot};
+use crate::versions::{self, Slot, index};
 use crate::{history, lookup};
 
 /// Directories that one page of entries may add to those still to be copied. It bounds the row that holds these.
@@ -109,7 +109,7 @@ fn begin(
     let (mut length, mut entries) = (total.bytes, total.files.saturating_add(total.directories));
     if versions::is_ordinary(tx) {
         // For a snapshot, the present archives are only an estimate. The last step checks the real size.
-        for (_, archive) in versions::archives_within(tx.rows(), original.ino)? {
+        for (_, archive) in index::archives_within(tx.rows(), original.ino)? {
             length = length.saturating_sub(archive.bytes);
             entries = entries.saturating_sub(archive.files + archive.directories + 1);
         }

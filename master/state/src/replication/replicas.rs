@@ -14,8 +14,8 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 
 use super::chunks;
+use crate::cluster::settings;
 use crate::commands::reply::{Outcome, Refusal};
-use crate::files::uploads;
 use crate::history::SnapshotScope;
 use crate::hooks::Intent;
 use crate::key::{self, Body, ChunkKey, ExtentKey, InodeKey, Key as _};
@@ -25,7 +25,7 @@ use crate::tx::{ApplyError, Tx};
 /// Sets the wanted number of replicas to `asked` for a file, and for at most [`BATCH_ROWS_MAX`] of its chunks from the
 /// offset `from` on.
 pub(crate) fn set(tx: &mut Tx<'_>, file: Ino, asked: u8, from: u64) -> Result<Outcome, ApplyError> {
-    if !uploads::replicas_fit(asked) {
+    if !settings::replicas_fit(asked) {
         return Err(Refusal::Replicas { asked }.into());
     }
     if asked < names::reachable(tx, file)?.replicas {

@@ -6,7 +6,7 @@
 use std::slice;
 
 use gabion_protocol::ids::Ino;
-use gabion_protocol::messages::master::{DRAFT_MS, Versioning};
+use gabion_protocol::messages::master::DRAFT_MS;
 use gabion_protocol::path::FsPath;
 
 use super::slot::Slot;
@@ -81,7 +81,7 @@ fn enter(tx: &mut Tx<'_>, mut slots: Vec<Slot>, ino: Ino, inode: &mut Inode) -> 
             .is_some_and(|old| old.number == version.number);
         let matters = is_seen || version.retention.is_some() || version.has_legal_hold;
         if matters && !drafts::may_continue(tx, &slots, &version)? {
-            let keeping = Vec::from_iter(others.iter().filter(|slot| is_kept(slot.settings, &version)));
+            let keeping = Vec::from_iter(others.iter().filter(|slot| slot.keeps(&version)));
             archive::insert_copies(tx, &keeping, ino, inode, version)?;
         }
         (draft_until, after) = (version.draft_until, version.number);
@@ -158,7 +158,7 @@ fn leave(tx: &mut Tx<'_>, slots: &[Slot], ino: Ino, inode: &mut Inode, why: Depa
             cover(tx, slot)?;
             continue;
         }
-        match (is_kept(slot.settings, &version), lives_on) {
+        match (slot.keeps(&version), lives_on) {
             (true, true) => archive::insert_copies(tx, &[slot], ino, inode, version)?,
             (true, false) => {
                 archive::insert(tx, slot, ino, inode.clone(), version)?;
@@ -171,11 +171,6 @@ fn leave(tx: &mut Tx<'_>, slots: &[Slot], ino: Ino, inode: &mut Inode, why: Depa
         }
     }
     Ok(is_archived)
-}
-
-/// Returns whether `version` survives when a newer one is created.
-pub(crate) fn is_kept(settings: Versioning, version: &Version) -> bool {
-    !(settings.is_suspended && version.is_null())
 }
 
 /// Returns whether versions take the place of the trash when `ino` is removed from `path`. They do only if they keep all of it.
@@ -195,7 +190,7 @@ pub(crate) fn govern_removal(tx: &Tx<'_>, path: &FsPath, ino: Ino) -> Result<boo
     };
     let others = Slot::all_of(tx.rows(), inode.names())?;
     let other = others.iter().find(|other| other.path != *path);
-    Ok(!is_ordinary(tx) || is_kept(slot.settings, &version) && !drafts::is_published(tx, &slot, &version, other)?)
+    Ok(!is_ordinary(tx) || slot.keeps(&version) && !drafts::is_published(tx, &slot, &version, other)?)
 }
 
 /// Keeps the version that `file` holds, and removes the metadata that the write makes untrue. Returns whether the archive has
@@ -227,7 +222,7 @@ pub(super) fn begin_draft(tx: &mut Tx<'_>, file: Ino, replaced: &[(u64, u64)]) -
     let has_content = inode.file().is_some_and(|content| content.length > 0);
     let ends_draft = replaced.contains(&WHOLE_FILE) && has_content && archive::can_copy(tx, &inode, slots.len());
     let mut keeping = Vec::new();
-    for slot in slots.iter().filter(|slot| is_kept(slot.settings, &version)) {
+    for slot in slots.iter().filter(|slot| slot.keeps(&version)) {
         if ends_draft || !drafts::may_overwrite(tx, (slot, &slots), (file, &version), replaced)? {
             keeping.push(slot);
         }

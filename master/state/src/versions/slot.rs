@@ -124,6 +124,11 @@ impl Slot {
         self.key().split('/').next() == Some(VERSIONS_DIRECTORY)
     }
 
+    /// Returns whether `version` survives when a newer one is created here.
+    pub(crate) fn keeps(&self, version: &Version) -> bool {
+        !(self.settings.is_suspended && version.is_null())
+    }
+
     /// Returns the path at which the version `number` is stored once it is old.
     pub(crate) fn archive_path(&self, number: u64) -> Result<FsPath, VersionRefusal> {
         let (root, position) = (&self.path.as_str()[..self.root_bytes], self.position(number));

@@ -10,7 +10,7 @@ use gabion_protocol::path::FsPath;
 
 pub use super::source::GuestSecrets;
 use super::source::{BATCH, Candidates, Source};
-use super::{buckets, guests, s3_keys, table};
+use super::{buckets, guests, s3_keys, standing, table};
 use crate::access::keys;
 use crate::commands::reply::{MirrorRefusal, Refusal};
 use crate::history;
@@ -47,7 +47,7 @@ pub fn page<'a>(
         row,
         received_quotas: received_quotas.collect(),
         takeover,
-        path: table::path_of(rows, end.root)?.ok_or(Refusal::FileGone { file: end.root })?,
+        path: standing::path_of(rows, end.root)?.ok_or(Refusal::FileGone { file: end.root })?,
         at: Revision(snapshot.revision),
         allowed_key: mirror.notes.allowed_key,
         secrets,

@@ -14,7 +14,8 @@ use gabion_protocol::messages::master::{DefaultAccess, KeyInfo};
 use gabion_protocol::path::FsPath;
 
 use super::source::{BATCH, Candidates, Source};
-use super::table::{self, below, relative};
+use super::standing::{self, below};
+use super::table::{self, relative};
 use crate::access::keys;
 use crate::cluster::events;
 use crate::key::{AccessPolicyKey, KeyRestriction, KeyRestrictionKey, Takeover, TakeoverKey};
@@ -171,7 +172,7 @@ fn change(tx: &mut Tx<'_>, holder: &Identity, edit: impl FnOnce(&mut KeyRestrict
 
 /// Moves the guests' grants if the directory has got another path.
 pub(super) fn follow_move(tx: &mut Tx<'_>, row: &TakeoverKey, takeover: &mut Takeover) -> Result<(), RowsError> {
-    let Some(path) = table::path_of(tx.rows(), row.root)?.filter(|path| *path != takeover.path) else {
+    let Some(path) = standing::path_of(tx.rows(), row.root)?.filter(|path| *path != takeover.path) else {
         return Ok(());
     };
     for (place, _) in table::items(tx.rows(), row, ItemKind::Key)? {

@@ -5,6 +5,7 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::mirrors::{Gap, Item, ItemKind, MirrorState, Readiness, S3Place};
 use gabion_protocol::path::FsPath;
 
+use super::standing;
 use super::{buckets, table};
 use crate::key::{QuotaKey, Replaced, Takeover, TakeoverKey};
 use crate::namespace::{names, quotas};
@@ -32,7 +33,7 @@ pub(super) fn run(
     let mut done = Readiness::default();
     let received = table::received(state);
     let (top, is_target) = match destination {
-        Destination::Target => (table::path_of(tx.rows(), row.root)?, true),
+        Destination::Target => (standing::path_of(tx.rows(), row.root)?, true),
         Destination::Copy(path) => (Some(path.clone()), false),
     };
     let Some(top) = top.filter(|_| takeover.has_settings(received)) else {
@@ -118,7 +119,7 @@ pub(super) fn run(
 }
 
 fn find(tx: &Tx<'_>, top: &FsPath, path: &FsPath) -> Result<Option<(FsPath, Ino)>, RowsError> {
-    let Some(path) = table::below(top, path) else {
+    let Some(path) = standing::below(top, path) else {
         return Ok(None);
     };
     Ok(if_allowed(names::find_directory(tx.rows(), &path))?.map(|ino| (path, ino)))

@@ -8,6 +8,7 @@ use gabion_protocol::messages::master::mirrors::{
 };
 
 use super::install::{self, Destination};
+use super::standing;
 use super::{buckets, guests, rehearsal, table};
 use crate::cluster::events;
 use crate::commands::reply::{MirrorRefusal, Refusal};
@@ -43,7 +44,7 @@ pub(in crate::mirrors) fn run(
             pairing: None,
             accepts_keys: false,
             s3: None,
-            path: table::path_of(tx.rows(), end.root)?.ok_or(Refusal::FileGone { file: end.root })?,
+            path: standing::path_of(tx.rows(), end.root)?.ok_or(Refusal::FileGone { file: end.root })?,
             excluded: BTreeSet::new(),
             items: 0,
             progress: None,

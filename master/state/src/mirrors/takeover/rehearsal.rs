@@ -6,7 +6,7 @@ use gabion_protocol::messages::master::mirrors::{MirrorRole, MirrorState};
 use gabion_protocol::path::FsPath;
 
 use super::install::{self, Destination};
-use super::{guests, table};
+use super::{guests, standing};
 use crate::commands::reply::{MirrorRefusal, Refusal};
 use crate::key::{Rehearsal, Takeover, TakeoverKey};
 use crate::mirrors::guard;
@@ -26,7 +26,7 @@ pub(super) fn begin(
         return Err(MirrorRefusal::Role(state.role).into());
     }
     guests::follow_move(tx, row, takeover)?;
-    let copy = table::below(top, &takeover.path).ok_or(Refusal::PathsTooLong)?;
+    let copy = standing::below(top, &takeover.path).ok_or(Refusal::PathsTooLong)?;
     guard::require_writable(tx.rows(), names::find_directory(tx.rows(), &copy)?)?;
     install::run(tx, (row, takeover), state, Destination::Copy(&copy), wall_ms)?;
     takeover.rehearsal = Some(Rehearsal {

@@ -12,6 +12,7 @@ use gabion_protocol::messages::master::mirrors::{GuestS3Key, Item, ItemKind, Omi
 use gabion_protocol::path::FsPath;
 
 use super::source::{BATCH, Candidates, Source};
+use super::standing;
 use super::{buckets, table};
 use crate::access::inodes;
 use crate::cluster::events;
@@ -151,13 +152,13 @@ fn served(rows: &dyn Rows, s3_root: Ino, asker: &Identity) -> Result<Vec<Served>
     if all.is_empty() || !inodes::allows(rows, s3_root, Right::Write)? {
         return Ok(found);
     }
-    let wanted = table::path_of(rows, s3_root)?;
+    let wanted = standing::path_of(rows, s3_root)?;
     for (row, takeover) in all {
-        let Some(path) = table::path_of(rows, row.root)? else {
+        let Some(path) = standing::path_of(rows, row.root)? else {
             continue;
         };
         let (own, bucket) = match &takeover.s3 {
-            Some(S3Place::Inside(inside)) => (table::below(&path, inside), None),
+            Some(S3Place::Inside(inside)) => (standing::below(&path, inside), None),
             Some(S3Place::Parent) => path
                 .parent_and_name()
                 .map(|(above, name)| (above, name.to_owned()))
@@ -167,11 +168,11 @@ fn served(rows: &dyn Rows, s3_root: Ino, asker: &Identity) -> Result<Vec<Served>
         let top = takeover
             .rehearsal
             .as_ref()
-            .map(|rehearsal| table::path_of(rows, rehearsal.top));
+            .map(|rehearsal| standing::path_of(rows, rehearsal.top));
         let rehearsed = top
             .transpose()?
             .flatten()
-            .and_then(|top| table::below(&top, own.as_ref()?));
+            .and_then(|top| standing::below(&top, own.as_ref()?));
         let is_rehearsal = rehearsed == wanted;
         let is_trusted = asker.role == Role::Operator || !is_rehearsal && !takeover.excluded.contains(&asker.id);
         if is_trusted && wanted.is_some() && (is_rehearsal || takeover.is_active && own == wanted) {

@@ -4,8 +4,8 @@ use gabion_protocol::access::DirectoryGrant;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::path::FsPath;
 
-use super::table::{self, below};
 use crate::key::{self, DentryKey, Takeover, TakeoverKey};
+use crate::lookup;
 use crate::rows::{Rows, RowsError};
 
 /// Returns the takeover of the innermost directory on `path` that has one with the cluster `tag`.
@@ -33,7 +33,7 @@ pub(crate) fn effective(
             continue;
         };
         if let Some(rehearsal) = &takeover.rehearsal
-            && let Some(path) = table::path_of(rows, rehearsal.top)?.and_then(|top| below(&top, &grant.path))
+            && let Some(path) = path_of(rows, rehearsal.top)?.and_then(|top| below(&top, &grant.path))
         {
             found.push(DirectoryGrant { path, ..grant });
         }
@@ -41,4 +41,15 @@ pub(crate) fn effective(
     }
     found.sort_by(|one, other| one.path.cmp(&other.path));
     Ok(found)
+}
+
+/// Returns the path of `directory`, unless it was removed.
+pub(crate) fn path_of(rows: &dyn Rows, directory: Ino) -> Result<Option<FsPath>, RowsError> {
+    let path = lookup::path_of(rows, directory)?;
+    Ok(path.and_then(|path| FsPath::parse(&path).ok()))
+}
+
+/// Returns the place of `path` if it begins at `top`, unless that is too long.
+pub(crate) fn below(top: &FsPath, path: &FsPath) -> Option<FsPath> {
+    path.names().try_fold(top.clone(), |above, name| above.join(name).ok())
 }

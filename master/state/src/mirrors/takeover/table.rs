@@ -1,12 +1,10 @@
 //! Reads and writes the rows of a takeover, and translates paths between the sites.
 
-use gabion_protocol::ids::Ino;
 use gabion_protocol::keys::guest_tag;
 use gabion_protocol::messages::master::mirrors::{ItemKind, MirrorEnd, MirrorState};
 use gabion_protocol::path::FsPath;
 
 use crate::key::{self, Key as _, Taken, TakenKey, Takeover, TakeoverKey};
-use crate::lookup;
 use crate::rows::{Rows, RowsError};
 
 pub(super) fn row_key(end: MirrorEnd, state: &MirrorState) -> TakeoverKey {
@@ -54,17 +52,6 @@ pub(super) fn items_after(
 
 pub(super) fn items(rows: &dyn Rows, of: &TakeoverKey, kind: ItemKind) -> Result<Vec<(TakenKey, Taken)>, RowsError> {
     items_after(rows, of, kind, "", usize::MAX)
-}
-
-/// Returns the path of `directory`, unless it was removed.
-pub(super) fn path_of(rows: &dyn Rows, directory: Ino) -> Result<Option<FsPath>, RowsError> {
-    let path = lookup::path_of(rows, directory)?;
-    Ok(path.and_then(|path| FsPath::parse(&path).ok()))
-}
-
-/// Returns the place of `path` if it begins at `top`, unless that is too long.
-pub(super) fn below(top: &FsPath, path: &FsPath) -> Option<FsPath> {
-    path.names().try_fold(top.clone(), |above, name| above.join(name).ok())
 }
 
 /// Returns `path` as it is seen from `top`, if it lies there.
