@@ -3,8 +3,7 @@
 use gabion_protocol::permissions::{self, ACL_ATTRIBUTES, STICKY};
 use gabion_protocol::text::printable;
 
-use super::transfer::conditional::Current;
-use super::transfer::preserve::attribute_changes;
+use super::transfer::conditional::{Current, attribute_changes};
 use super::tree::listing::Node;
 use super::{Control, Event};
 use crate::connections::masters::verbatim;
@@ -103,6 +102,6 @@ pub(super) async fn restore_directory(
     };
     match run {
         Run::Preview => Ok(()),
-        Run::Apply => verbatim(current.update(update)).await,
+        Run::Apply => verbatim(current.update(update, None)).await,
     }
 }

@@ -16,7 +16,7 @@ use crate::local::content_hash::{self, FileState};
 use crate::procedures::control::Meter;
 use crate::procedures::tree::listing::Node;
 use crate::procedures::tree::{local, lookup};
-use crate::{Client, Entry, Error, FsPath, Metadata};
+use crate::{Client, Entry, Error, FsPath};
 
 /// Two files to compare.
 pub(super) struct FileDiff {
@@ -27,8 +27,6 @@ pub(super) struct FileDiff {
     pub(super) here: Node,
     /// The file on the cluster as it was listed.
     pub(super) there: Node,
-    /// The file on the cluster with its recorded hash, if that could be read.
-    pub(super) stored: Option<Metadata>,
     pub(super) hashes: Arc<Hashes>,
     pub(super) depth: Depth,
     pub(super) bar: Meter,
@@ -68,13 +66,13 @@ impl FileDiff {
         if let Some(difference) = there.crc.and_then(|known| differs(crc, known)) {
             return Ok((Some(difference), false));
         }
-        if let Some(known) = self.stored.as_ref().and_then(|stored| self.hashes.of(stored)) {
+        if let Some(known) = self.hashes.of(there) {
             let difference = (Difference::Checksum, "the hashes of the contents differ".to_owned());
             return Ok(((known != hash).then_some(difference), false));
         }
         let difference = self.compare_bytes(Some(self.here.length)).await?;
-        if let Some(stored) = self.stored.filter(|_| difference.is_none() && state.holds_for(&file)) {
-            self.hashes.learn(stored.version(), hash);
+        if let Some(version) = there.version.filter(|_| difference.is_none() && state.holds_for(&file)) {
+            self.hashes.learn(version, hash);
         }
         Ok((difference, true))
     }
@@ -130,13 +128,13 @@ pub(crate) async fn is_same(
     entry: &Entry,
 ) -> Result<bool, Error> {
     let found = std::fs::metadata(local).map_err(|error| Error::file("read", local.display(), &error))?;
+    let stored = lookup::unchanged(client, remote, entry).await?;
     let diff = FileDiff {
         client: client.clone(),
         local: local.to_owned(),
         remote: remote.clone(),
         here: Node::from(&found),
-        there: entry.clone().into(),
-        stored: lookup::with_attribute(client, remote, content_hash::ATTRIBUTE).await?,
+        there: stored.unwrap_or_else(|| entry.clone().into()),
         hashes: Arc::clone(hashes),
         depth: Depth::Checksums,
         bar: Meter::default(),

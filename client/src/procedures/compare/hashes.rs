@@ -16,8 +16,9 @@ use crate::local::blocking::on_disk_thread;
 use crate::local::cache::CacheFile;
 use crate::local::content_hash::{self, ContentHash, FileState};
 use crate::procedures::Control;
+use crate::procedures::tree::listing::Node;
 use crate::procedures::tree::{local, lookup};
-use crate::{ChangeOptions, Client, Entry, FileVersion, FsPath, Metadata, Precondition};
+use crate::{ChangeOptions, Client, Entry, FileVersion, FsPath, Precondition};
 
 /// A record in the cache has the inode and the generation of a file, in big-endian bytes, and then its hash.
 const RECORD_BYTES: usize = KEY_BYTES + 32;
@@ -76,12 +77,13 @@ impl Hashes {
         Arc::new(read.await.unwrap_or_default())
     }
 
-    /// Returns the hash of `file`, which must have been read with [`content_hash::ATTRIBUTE`].
-    pub(super) fn of(&self, file: &Metadata) -> Option<ContentHash> {
-        ContentHash::recorded(file).or_else(|| {
-            let (mut state, key) = (self.state.lock(), key(file.version()));
+    /// Returns the hash of a `file` on the cluster, if it is known.
+    pub(super) fn of(&self, file: &Node) -> Option<ContentHash> {
+        file.hash.as_deref().copied().or_else(|| {
+            let version = file.version?;
+            let (mut state, key) = (self.state.lock(), key(version));
             if let Some(hash) = state.unused.remove(&key) {
-                state.used.insert(key, (file.version(), hash));
+                state.used.insert(key, (version, hash));
             }
             state.used.get(&key).map(|(_, hash)| *hash)
         })
@@ -108,20 +110,20 @@ impl Hashes {
     ) -> Option<()> {
         let file = Arc::new(File::open(path).ok().filter(|_| entry.length > 0)?);
         let state = FileState::of(&file).ok()?;
-        let stored = lookup::with_attribute(client, source, content_hash::ATTRIBUTE)
-            .await
-            .ok()??;
-        let content = |entry: &Entry| (entry.ino, entry.length, entry.crc, entry.modified_ms);
+        let stored = lookup::unchanged(client, source, entry).await.ok()??;
         // Some file systems store a time only to within two seconds.
         let is_untouched = local::modified_ms(&file.metadata().ok()?)?.abs_diff(entry.modified_ms) < 2000;
-        if content(&stored.entry) != content(entry) || !is_untouched || self.of(&stored).is_some() {
+        if !is_untouched || self.of(&stored).is_some() {
             return None;
         }
         let (crc, hash) = content_hash::of_file(Arc::clone(&file), entry.length, |_| ())
             .await
             .ok()??;
         let is_copy = entry.known_crc().is_none_or(|known| known == crc) && state.holds_for(&file);
-        is_copy.then(|| self.learn(stored.version(), hash))
+        stored
+            .version
+            .filter(|_| is_copy)
+            .map(|version| self.learn(version, hash))
     }
 
     /// Drops the hashes of files that are gone, once they are the majority. Call it after all files of the tree were compared.

@@ -16,14 +16,13 @@ use gabion_protocol::text;
 use serde::Serialize;
 
 use super::Control;
+use super::tree::details::Keep;
 use super::tree::jobs::Jobs;
 use super::tree::listing::{Listing, Node, Selection, kind_name};
-use super::tree::lookup;
 use super::tree::names::LocalNames;
 use super::tree::place::remote_below;
 use crate::base::options::options;
-use crate::local::content_hash;
-use crate::{Client, EntryKind, Error, FsPath};
+use crate::{Client, EntryKind, Error, ErrorCode, FsPath};
 pub(super) use difference::Verdict;
 pub use difference::{Depth, Difference};
 use file_diff::FileDiff;
@@ -88,7 +87,7 @@ pub struct Comparison {
     pub counts: Counts,
     /// The entries that differ, in name order.
     pub findings: Vec<Finding>,
-    /// The entries that could not be listed.
+    /// The entries that could not be listed, or that are hidden from the key.
     pub unlisted: Vec<(String, Error)>,
     /// The files whose content could not be compared, in name order.
     pub unread: Vec<(String, Error)>,
@@ -107,7 +106,7 @@ impl Comparison {
 /// Compares the file or tree `local` with `remote`, which is on the cluster.
 ///
 /// # Errors
-/// [`ErrorCode::NotFound`](crate::ErrorCode::NotFound) if one of the two paths does not exist. Errors of single entries
+/// [`ErrorCode::NotFound`] if one of the two paths does not exist. Errors of single entries
 /// are in the result.
 pub async fn trees(
     client: &Client,
@@ -119,8 +118,9 @@ pub async fn trees(
     let comparing = async {
         // A wrong remote path is reported before the local tree is listed.
         client.resolve(remote).await?;
-        let here = Listing::local_in_background(local, &options.selection, false).await?;
-        let there = Listing::remote(client, remote, &options.selection).await?;
+        let what = (&options.selection, Keep::Content);
+        let here = Listing::local_in_background(local, what, false).await?;
+        let there = Listing::remote(client, remote, what, false).await?;
         here.notes.iter().for_each(|note| control.note(note));
         let mut pairs = pair_up(here.nodes, there.nodes);
         let mut comparison = Comparison::default();
@@ -255,18 +255,12 @@ pub(crate) async fn compare_files(
         depth != Depth::Times
             || here.length != there.length
             || !here.has_time_of(there)
-            || here.length == 0 && here.details.is_none()
+            || here.length == 0 && here.exact().is_none()
     };
     let (files, bytes) = pairs
         .iter()
         .filter_map(|pair| pair.files().filter(needs_reading))
         .fold((0, 0), |(files, bytes), (_, remote)| (files + 1, bytes + remote.length));
-    let needs_hash = |(here, there): (&Node, &Node)| {
-        depth != Depth::Bytes && here.length == there.length && here.length > 0 && needs_reading(&(here, there))
-    };
-    let hashed = pairs.iter().filter(|pair| pair.files().is_some_and(needs_hash));
-    let hashed = Vec::from_iter(hashed.filter_map(|pair| remote_below(remote, &pair.name).ok()));
-    let stored = &lookup::all_with_attribute(client, hashed, content_hash::ATTRIBUTE).await?;
     let progress = control.phase(files, bytes);
     let both = pairs
         .iter()
@@ -278,13 +272,11 @@ pub(crate) async fn compare_files(
             async move {
                 let _place = jobs.begin(Some(there.length)).await;
                 let compared = async {
-                    let remote = remote_below(remote, name)?;
                     let diff = FileDiff {
                         client: client.clone(),
                         local: names.join(local, name)?,
-                        stored: stored.get(&remote).cloned(),
                         hashes: Arc::clone(hashes),
-                        remote,
+                        remote: remote_below(remote, name)?,
                         here: here.clone(),
                         there: there.clone(),
                         depth,

@@ -6,7 +6,9 @@ use super::Control;
 use super::compare::hashes::Hashes;
 use super::transfer::sources::Sources;
 use super::transfer::{Options, Transfer};
-use super::tree::listing::Listing;
+use super::tree::details::Keep;
+use super::tree::listing::{Listing, Node};
+use super::tree::lookup;
 use super::tree::place::Place;
 use super::tree::remote_root::RemoteRoot;
 use crate::{Client, Error, ErrorCode, FsPath};
@@ -62,8 +64,7 @@ pub async fn plan(
     all.plan.notes.iter().for_each(|note| control.note(note));
     let remote_root = RemoteRoot::default();
     let resumes = all.options.resume;
-    let planning = Transfer::new(client, all.options, all.target, remote_root, all.plan);
-    let transfer = control.until_cancelled(planning).await?;
+    let transfer = Transfer::new(client, all.options, all.target, remote_root, all.plan);
     Ok(match resumes {
         true => transfer.with_hashes(Hashes::load(client, target).await),
         false => transfer,
@@ -72,12 +73,13 @@ pub async fn plan(
 
 async fn add(client: &Client, all: &mut Sources, source: &Source) -> Result<(), Error> {
     let place = Place::Cluster(source.path.clone());
-    let (_, entry) = client.resolve(&source.path).await?;
-    let listing = if entry.is_directory() {
+    let keep = Keep::of(all.options.preserve, false);
+    let (path, found) = lookup::follow(client, &source.path, keep).await?;
+    let listing = if found.entry.is_directory() {
         all.require_recursive(&place)?;
-        Listing::remote(client, &source.path, &all.options.selection).await?
+        Listing::remote(client, &path, (&all.options.selection, keep), false).await?
     } else {
-        Listing::single(entry.into())
+        Listing::single(Node::of_remote(found, keep))
     };
     all.add(place, source.path.name().filter(|_| !source.contents_only), listing)
 }

@@ -10,9 +10,8 @@ use crate::procedures::compare::Difference;
 use crate::procedures::control::Meter;
 use crate::procedures::permissions::{self, Run};
 use crate::procedures::transfer::apply::change_remote;
-use crate::procedures::transfer::conditional::Current;
+use crate::procedures::transfer::conditional::{Current, attribute_changes};
 use crate::procedures::transfer::plan::{Act, Plan, Policy, Step};
-use crate::procedures::transfer::preserve::attribute_changes;
 use crate::procedures::tree::lookup::{find, is_absent};
 use crate::procedures::tree::place::{Place, remote_below};
 use crate::procedures::tree::remote_root::RemoteRoot;
@@ -234,17 +233,7 @@ impl Restore {
             let directory = DirOptions::default().mode(entry.mode);
             let mut options = ChangeOptions::default();
             options.attributes.changes = attribute_changes(wanted, &Attributes::default());
-            match client.at(Ino::ROOT).create_dir(path, directory, options.clone()).await {
-                // At feature level 1, this takes several steps.
-                Err(error) if matches!(error.code(), ErrorCode::Protocol | ErrorCode::WrongVersion) => {
-                    let created = client.create_dir_with(path, directory).await?.into();
-                    Current::read(client, path, &created)
-                        .await?
-                        .update(options.attributes)
-                        .await?;
-                }
-                created => drop(created?),
-            }
+            client.at(Ino::ROOT).create_dir(path, directory, options).await?;
         }
         Ok(())
     }
@@ -352,5 +341,5 @@ async fn carry_out(states: &States, step: &Step, control: &Control) -> Result<()
         modified_ms: step.node.modified_ms.filter(|_| is_touched),
         changes: attribute_changes(wanted, &current.attributes),
     };
-    current.update(update).await
+    current.update(update, None).await
 }

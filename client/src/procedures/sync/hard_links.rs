@@ -10,7 +10,7 @@ use gabion_protocol::limits::HARD_LINKS_MAX;
 
 use super::Direction;
 use crate::procedures::compare::{Difference, Pair};
-use crate::procedures::tree::details::InodeId;
+use crate::procedures::tree::details::{InodeId, Keep};
 
 /// Tells each later name of an inode in the source its first name. Call this before the contents are compared.
 pub(super) fn find(pairs: &mut [Pair], direction: Direction) {
@@ -21,7 +21,7 @@ pub(super) fn find(pairs: &mut [Pair], direction: Direction) {
     {
         let (source, _) = direction.in_order(local, remote);
         let details = source.as_mut().and_then(|node| node.details.as_mut());
-        if let Some(details) = details.filter(|details| details.has_other_names) {
+        if let Some(details) = details.filter(|details| details.keep == Keep::Everything && details.has_other_names) {
             match first_names.entry(details.inode) {
                 Entry::Occupied(mut first) if direction == Direction::Down || first.get().1 < HARD_LINKS_MAX => {
                     first.get_mut().1 += 1;
@@ -41,7 +41,7 @@ pub(super) fn settle(pairs: &mut [Pair], direction: Direction) {
         let (Some(source), Some(target)) = direction.in_order(&pair.local, &pair.remote) else {
             continue;
         };
-        let (Some(wanted), Some(found), Ok(None)) = (&source.details, &target.details, &pair.verdict) else {
+        let (Some(wanted), Some(found), Ok(None)) = (source.exact(), target.exact(), &pair.verdict) else {
             continue;
         };
         let why = match wanted.first_name {
@@ -60,15 +60,13 @@ pub(super) fn settle(pairs: &mut [Pair], direction: Direction) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::local::user_names::UserNames;
-    use crate::procedures::tree::list_details::local_node;
-    use crate::procedures::tree::metadata::Namespaces;
+    use crate::procedures::tree::list_local::Reader;
 
     #[test]
     fn only_the_cluster_limits_the_names_of_a_file() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        let (found, people) = (file.path().metadata().unwrap(), UserNames::default());
-        let mut node = local_node(file.path(), &found, (&people, Namespaces::User), &mut Vec::new()).unwrap();
+        let (found, reader) = (file.path().metadata().unwrap(), Reader::new(Keep::Everything));
+        let mut node = reader.node(file.path(), &found, &mut Vec::new()).unwrap();
         node.details.as_mut().unwrap().has_other_names = true;
         for (direction, expected) in [
             (Direction::Up, [Some("0"), None, Some("1000")]),

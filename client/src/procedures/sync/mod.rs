@@ -5,7 +5,6 @@
 
 mod empty_source;
 mod hard_links;
-mod hidden;
 mod not_kept;
 
 use std::path::Path;
@@ -16,16 +15,15 @@ use super::compare::hashes::Hashes;
 use super::compare::{self, Depth};
 use super::transfer::plan::{Plan, Policy};
 use super::transfer::{self, Transfer};
+use super::tree::details::Keep;
+use super::tree::hidden;
 use super::tree::jobs::Jobs;
-use super::tree::list_details::DetailedListing;
 use super::tree::list_local::NO_FILE;
 use super::tree::listing::{Listing, Selection};
-use super::tree::lookup::find;
 use super::tree::names::LocalNames;
 use super::tree::place::Place;
 use super::tree::remote_root::RemoteRoot;
 use crate::base::options::options;
-use crate::local::blocking::on_disk_thread;
 use crate::{Client, Error, ErrorCode, FsPath};
 pub use not_kept::NotKept;
 
@@ -40,7 +38,7 @@ options! {
         /// Preserve mode, owner, group, ACLs, times and `user.*` extended attributes.
         preserve: bool,
         /// Make an exact copy. It has all that `preserve` keeps, and also hard links, special files, names that the cluster cannot
-        /// hold as they are, and as root all extended attributes. No symlink is followed. This needs feature level 5.
+        /// hold as they are, and as root all extended attributes. No symlink is followed.
         archive: bool,
         /// How the content of files is compared.
         depth: Depth,
@@ -100,36 +98,33 @@ async fn list(
     local: &Path,
     remote: &FsPath,
     options: &Options,
-) -> Result<(DetailedListing, DetailedListing), Error> {
+) -> Result<(Listing, Listing), Error> {
     let is_up = direction == Direction::Up;
-    // In the target, symlinks are never followed.
+    let keep = Keep::of(options.preserve, options.archive);
+    // In the target and in an exact copy, symlinks are never followed.
     let of_target = options.selection.clone().dereference(false);
-    let (of_local, of_remote) = direction.in_order(&options.selection, &of_target);
-    // Only a target may be absent.
-    let has_remote = !is_up || find(client, remote).await?.is_some();
-    let plain = |listing| DetailedListing {
-        listing,
-        ..DetailedListing::default()
+    let of_source = if options.archive {
+        &of_target
+    } else {
+        &options.selection
     };
+    let (of_local, of_remote) = direction.in_order(of_source, &of_target);
+    // Only a target may be absent.
     let here = async {
-        let (root, patterns) = (local.to_owned(), of_local.filter.clone());
         match is_up || local.symlink_metadata().is_ok() {
-            true if options.archive => on_disk_thread(move || DetailedListing::local(&root, &patterns)).await,
-            true => Listing::local_in_background(local, of_local, !is_up).await.map(plain),
-            false => Ok(DetailedListing::default()),
+            true => Listing::local_in_background(local, (of_local, keep), !is_up).await,
+            false => Ok(Listing::default()),
         }
     };
     let there = async {
-        match has_remote {
-            true if options.archive => DetailedListing::remote(client, remote, &of_remote.filter, !is_up).await,
-            true => Listing::remote(client, remote, of_remote).await.map(plain),
-            false => Ok(DetailedListing::default()),
+        match Listing::remote(client, remote, (of_remote, keep), is_up).await {
+            Err(error) if is_up && error.is_not_found() => Ok(Listing::default()),
+            listed => listed,
         }
     };
     let (here, there) = tokio::join!(here, there);
     let (here, there) = (here?, there?);
-    for (DetailedListing { listing, .. }, what) in [(&here, local.display().to_string()), (&there, remote.to_string())]
-    {
+    for (listing, what) in [(&here, local.display().to_string()), (&there, remote.to_string())] {
         if listing.nodes.get("").is_some_and(|root| !root.is_directory()) {
             return Err(Error::refused(
                 ErrorCode::NotDirectory,
@@ -155,27 +150,23 @@ async fn decide(
         Direction::Down => RemoteRoot::default(),
     };
     let remote = &remote_root.locate(named)?;
-    if options.archive && !client.supports_permissions().await? {
-        let help = "finish the upgrade of the cluster; see `gabion admin upgrade status`";
-        return Err(Error::refused(
-            ErrorCode::WrongVersion,
-            "an exact copy needs feature level 5",
-            help,
-        ));
-    }
-    let mut rights = Vec::new();
-    if direction == Direction::Down && options.delete {
-        rights.push(client.rights().await?.rights);
-    }
-    let (mut here, there) = list(client, direction, local, remote, options).await?;
-    here.local_names.extend(there.local_names);
-    let (names, losses) = (LocalNames(Arc::new(here.local_names)), here.losses);
-    let (mut here, mut there) = (here.listing, there.listing);
-    if !rights.is_empty() {
-        // A grant may have changed during the listing.
-        let (now, (root, _)) = tokio::try_join!(client.rights(), client.resolve(remote))?;
-        rights.push(now.rights);
-        for name in hidden::take((&root, &there), &mut here, &rights, options.selection.dereference) {
+    let rights = match direction == Direction::Down && options.delete {
+        true => Some(client.rights().await?.rights),
+        false => None,
+    };
+    let (mut here, mut there) = list(client, direction, local, remote, options).await?;
+    here.local_names.extend(there.local_names.drain());
+    let names = LocalNames(Arc::new(std::mem::take(&mut here.local_names)));
+    if let Some(before) = rights {
+        for name in hidden::take(
+            client,
+            (remote, &there),
+            &mut here,
+            before,
+            options.selection.dereference,
+        )
+        .await?
+        {
             control.note(&format!(
                 "not removing {name}: your key cannot see whether it exists in the source"
             ));
@@ -219,13 +210,12 @@ async fn decide(
     let mut policy = Policy {
         deletes: options.delete,
         clears: options.delete,
-        preserves: options.preserve && !options.archive,
         skipped: here.skipped,
         ..Policy::new(source, target.clone())
     };
     Arc::make_mut(&mut policy.roots).names = names;
     let mut plan = Plan::default();
-    plan.losses = losses;
+    (plan.losses, _) = direction.in_order(here.losses, there.losses);
     for pair in pairs {
         let nodes = direction.in_order(pair.local, pair.remote);
         plan.add(&policy, pair.name, nodes, pair.verdict);
@@ -248,9 +238,7 @@ async fn decide(
         false => NotKept::of(client, &plan, options.preserve).await,
     };
     not_kept.special_files += special_files;
-    let mut transfer = Transfer::new(client, how.jobs(options.jobs), target, remote_root, plan)
-        .await?
-        .with_hashes(hashes);
+    let mut transfer = Transfer::new(client, how.jobs(options.jobs), target, remote_root, plan).with_hashes(hashes);
     transfer.not_kept = not_kept;
     Ok(transfer)
 }

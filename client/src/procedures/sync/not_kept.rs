@@ -8,10 +8,10 @@ use gabion_protocol::permissions::ACL_ATTRIBUTES;
 use gabion_protocol::text::count;
 
 use crate::local::blocking::on_disk_thread;
-use crate::local::user_names::UserNames;
 use crate::procedures::transfer::plan::{Act, Plan};
-use crate::procedures::tree::details::Details;
-use crate::procedures::tree::list_details;
+use crate::procedures::tree::details::{Details, Keep};
+use crate::procedures::tree::list_local::Reader;
+use crate::procedures::tree::list_remote;
 use crate::procedures::tree::metadata::{Namespaces, SELINUX_LABEL};
 use crate::procedures::tree::place::Place;
 use crate::{Client, FsPath};
@@ -62,12 +62,13 @@ impl NotKept {
             }
         }
         let counted = on_disk_thread(move || {
-            let (people, mut counts) = (UserNames::here(), Self::default());
-            let user = people.users.name(rustix::process::geteuid().as_raw());
+            let (mut reader, mut counts) = (Reader::new(Keep::Everything), Self::default());
+            reader.namespaces = Namespaces::All;
+            let user = reader.people.users.name(rustix::process::geteuid().as_raw());
             let kept = Kept { preserves, user };
             for path in local {
                 let Ok(found) = path.symlink_metadata() else { continue };
-                let node = list_details::local_node(&path, &found, (&people, Namespaces::All), &mut Vec::new());
+                let node = reader.node(&path, &found, &mut Vec::new());
                 if let Some(details) = node.ok().and_then(|node| node.details) {
                     counts.add(&details, &kept);
                 }
@@ -78,11 +79,11 @@ impl NotKept {
             return Self::default();
         };
         for (directory, names) in remote {
-            let entries = list_details::entries(client, directory.as_str())
+            let entries = list_remote::entries(client, &directory, Keep::Everything)
                 .await
                 .unwrap_or_default();
             for mut found in entries.into_iter().filter(|found| names.contains(&found.entry.name)) {
-                counts.add(&Details::of_remote(&mut found, Namespaces::All), &kept);
+                counts.add(&Details::of_remote(&mut found, Keep::Everything), &kept);
             }
         }
         counts

@@ -25,7 +25,6 @@ pub(crate) async fn change_remote(
     match act {
         Act::Clear | Act::Remove => drop(client.move_all_to_trash(path).await?),
         Act::Special | Act::HardLink => exact::create_remote(client, path, step).await?,
-        Act::Make if node.details.is_some() => exact::create_remote(client, path, step).await?,
         Act::Make => drop(
             client
                 .create_dir_with(path, DirOptions::default().parents(parents))
@@ -39,7 +38,7 @@ pub(crate) async fn change_remote(
                 changes: Vec::new(),
             };
             let seen = step.found.as_ref().unwrap_or(node);
-            Current::read(client, path, seen).await?.update(update).await?;
+            Current::read(client, path, seen).await?.update(update, None).await?;
         }
         Act::Link => {
             let target = node.target().unwrap_or_default();
@@ -74,7 +73,8 @@ pub fn with_advice(error: Error) -> Error {
         )
 }
 
-/// Changes the local `path`, which is `root` or lies below it. `replace` says whether a symlink may replace a file.
+/// Changes the local `path`, which is `root` or lies below it, but creates no directory. `replace` says whether a symlink may replace
+/// a file.
 ///
 /// # Errors
 /// [`Error`] if the file system refuses it, if a symlink has come between `root` and `path`, or if what is to be
@@ -83,14 +83,10 @@ pub(crate) fn change_local(root: &Path, path: &Path, step: &Step, replace: bool)
     let path = &PinnedPath::below(root, path)?;
     match step.act {
         Act::Clear | Act::Remove => remove(path, step),
-        // The user has named this symlink, so it is followed.
-        Act::Make if path.shown() == root && path.is_dir() => Ok(()),
         Act::Special | Act::HardLink => exact::create_local(root, path, step),
-        Act::Make => exact::create_local(root, path, step),
-        Act::Link if step.node.details.is_some() => exact::create_local(root, path, step),
-        Act::Copy | Act::Link | Act::Touch => {
+        Act::Make | Act::Copy | Act::Link | Act::Touch => {
             if step.act == Act::Link {
-                local::make_link(path, step.node.target().unwrap_or_default(), replace)?;
+                local::make_link(path, step.node.local_target(), replace)?;
             }
             if let Some(modified_ms) = step.node.modified_ms {
                 local::set_modified(path, modified_ms);

@@ -3,11 +3,13 @@
 //! Otherwise another client's content would get our owner and our time, and `sync --quick` would take it for our file.
 
 use gabion_protocol::limits::BATCH_ROWS_MAX;
+use gabion_protocol::messages::master::{EditAction, FileTime};
 
+use super::exact::mutation;
 use crate::procedures::tree::listing::Node;
 use crate::{
     AttributeChange, AttributeFilter, AttributeUpdate, Attributes, ChangeOptions, Client, Entry, Error, ErrorCode,
-    FsPath, Ino, LinkAttributes, Precondition,
+    FsPath, Ino, Metadata, Precondition,
 };
 
 /// A file, directory or symlink whose attributes are about to be set.
@@ -24,68 +26,50 @@ pub(crate) struct Current<'a> {
 impl<'a> Current<'a> {
     /// Reads what is at `path`, without following a symlink at its end. `seen` is what the command expects there.
     pub(crate) async fn read(client: &'a Client, path: &'a FsPath, seen: &Node) -> Result<Self, Error> {
-        let (version, entry, attributes) = match client.at(Ino::ROOT).stat(path, AttributeFilter::All).await {
-            Ok(found) => (Some(found.version()), found.entry, found.attributes),
-            Err(error) if needs_upgrade(&error) => (None, client.stat(path).await?, client.attributes(path).await?),
-            Err(error) => return Err(error),
+        let found = client.at(Ino::ROOT).stat(path, AttributeFilter::All).await?;
+        let precondition = match found.entry.is_file() {
+            true => Precondition::Version(found.version()),
+            false => Precondition::Inode(found.entry.ino),
         };
-        let version = version.filter(|_| entry.is_file());
-        let precondition = version.map_or(Precondition::Inode(entry.ino), Precondition::Version);
         Ok(Self {
             client,
             path,
-            precondition: is_as_seen(&entry.clone().into(), seen).then_some(precondition),
-            entry,
-            attributes,
+            precondition: is_as_seen(&found, seen).then_some(precondition),
+            entry: found.entry,
+            attributes: found.attributes,
         })
     }
 
-    /// Makes the changes of `update`, if there are any.
+    /// Makes the changes of `update`, if there are any, and sets the exact time `modified`, if it is given.
     ///
     /// # Errors
     /// [`ErrorCode::Conflict`] if another client has replaced the entry or changed its content.
-    pub(crate) async fn update(&self, mut update: AttributeUpdate) -> Result<(), Error> {
-        while update != AttributeUpdate::default() {
+    pub(crate) async fn update(
+        &self,
+        mut update: AttributeUpdate,
+        mut modified: Option<FileTime>,
+    ) -> Result<(), Error> {
+        while update != AttributeUpdate::default() || modified.is_some() {
             let changes = update.changes.split_off(update.changes.len().min(BATCH_ROWS_MAX));
             let options = ChangeOptions {
-                attributes: update.clone(),
+                attributes: update,
                 ..self.precondition.ok_or_else(|| self.conflict())?.into()
             };
-            match self.client.at(Ino::ROOT).update(self.path, options).await {
-                Ok(_) => {}
+            let changed = match modified.take() {
+                None => self.client.at(Ino::ROOT).update(self.path, options).await.map(drop),
+                exact => {
+                    let change = mutation(self.path, EditAction::Update, options, exact);
+                    self.client.mutate_all(vec![change]).await.map(drop)
+                }
+            };
+            match changed {
                 Err(error) if error.code() == ErrorCode::PreconditionFailed => return Err(self.conflict()),
-                Err(error) if needs_upgrade(&error) => self.update_at_first_level(update).await?,
-                Err(error) => return Err(error),
+                changed => changed?,
             }
             update = AttributeUpdate {
                 changes,
                 ..AttributeUpdate::default()
             };
-        }
-        Ok(())
-    }
-
-    /// A cluster at feature level 1 has no conditional changes, and stores no extended attributes of symlinks.
-    async fn update_at_first_level(&self, update: AttributeUpdate) -> Result<(), Error> {
-        let (client, path, modified_ms) = (self.client, self.path, update.modified_ms);
-        if self.entry.target().is_some() {
-            let owners = update.changes.into_iter().find_map(|change| match change {
-                AttributeChange::Owner { owner, group } => Some((owner, group)),
-                _ => None,
-            });
-            let (owner, group) = owners.unwrap_or_default();
-            let attributes = LinkAttributes {
-                modified_ms,
-                owner,
-                group,
-            };
-            return client.set_link_attributes(path, attributes).await.map(drop);
-        }
-        for change in update.changes {
-            client.change_attributes(path, change).await?;
-        }
-        if update.mode.is_some() || modified_ms.is_some() {
-            client.set_attributes(path, update.mode, modified_ms).await?;
         }
         Ok(())
     }
@@ -102,13 +86,40 @@ impl<'a> Current<'a> {
     }
 }
 
-fn needs_upgrade(error: &Error) -> bool {
-    matches!(error.code(), ErrorCode::Protocol | ErrorCode::WrongVersion)
+/// Returns whether `found` still has the content of `seen`. Only the kind and the target count for a directory, for a symlink, and for
+/// a file of which nothing else was seen.
+fn is_as_seen(found: &Metadata, seen: &Node) -> bool {
+    let entry = &found.entry;
+    let has_same_bytes = match seen.version {
+        Some(version) => version == found.version(),
+        None => entry
+            .known_crc()
+            .zip(seen.crc)
+            .is_none_or(|(found, seen)| found == seen),
+    };
+    let is_unchanged = |modified_ms| (entry.length, entry.modified_ms) == (seen.length, modified_ms) && has_same_bytes;
+    entry.kind == seen.kind && (!entry.is_file() || seen.modified_ms.is_none_or(is_unchanged))
 }
 
-/// Returns whether `found` still has the content of `seen`. Of a directory or a symlink, only the kind and the target count.
-fn is_as_seen(found: &Node, seen: &Node) -> bool {
-    let may_have_same_bytes = found.crc.zip(seen.crc).is_none_or(|(found, seen)| found == seen);
-    let has_same_bytes = may_have_same_bytes && found.modified_ms == seen.modified_ms;
-    found.kind == seen.kind && (!found.is_file() || found.length == seen.length && has_same_bytes)
+/// Returns the changes that turn the attributes `found` into `wanted`.
+pub(crate) fn attribute_changes(wanted: Attributes, found: &Attributes) -> Vec<AttributeChange> {
+    let mut changes = Vec::new();
+    if (&wanted.owner, &wanted.group) != (&found.owner, &found.group) {
+        changes.push(AttributeChange::Owner {
+            owner: Some(wanted.owner),
+            group: Some(wanted.group),
+        });
+    }
+    for (name, _) in &found.extended {
+        if !wanted.extended.iter().any(|(kept, _)| kept == name) {
+            changes.push(AttributeChange::Remove { name: name.clone() });
+        }
+    }
+    for attribute in wanted.extended {
+        if !found.extended.contains(&attribute) {
+            let (name, value) = attribute;
+            changes.push(AttributeChange::Set { name, value });
+        }
+    }
+    changes
 }

@@ -1,4 +1,4 @@
-//! Creates the directories of a transfer that is not an exact copy. A directory that exists keeps its permissions.
+//! Creates the directories of a transfer. A directory that exists keeps its permissions.
 
 use std::os::unix::fs::MetadataExt as _;
 

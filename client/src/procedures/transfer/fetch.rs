@@ -11,6 +11,7 @@ use super::permissions;
 use crate::local::pinned_path::PinnedPath;
 use crate::procedures::compare::file_diff::is_same;
 use crate::procedures::control::Meter;
+use crate::procedures::tree::listing::Node;
 use crate::procedures::tree::local;
 use crate::{DownloadOptions, Entry, Error, ErrorCode, FsPath, ResumedDownload};
 
@@ -21,11 +22,11 @@ use crate::{DownloadOptions, Entry, Error, ErrorCode, FsPath, ResumedDownload};
 /// [`Error`] if the file cannot be fetched or written, if the target is taken, or if the user has stopped the command.
 pub(super) async fn fetch(
     context: &Context,
-    (source, has_foreign_acl): (&FsPath, bool),
+    (source, listed): (&FsPath, &Node),
     named: &Path,
     bar: Meter,
 ) -> Result<(Entry, u64), Error> {
-    let options = &context.options;
+    let (options, has_foreign_acl) = (&context.options, listed.has_foreign_acl);
     let mut how = DownloadOptions::default().replace(options.replace).sync(options.sync);
     // Symlinks are followed only at the target that the user has named.
     let destination = match named == context.root() {
@@ -96,7 +97,7 @@ pub(super) async fn fetch(
     local::set_modified(&target, entry.modified_ms);
     let kept_mode = replaced.map_or(0, |replaced| replaced.mode());
     context.review((entry.mode, has_foreign_acl), kept_mode, source, &named.display());
-    if let Some(hashes) = &context.hashes {
+    if let (Some(hashes), None) = (&context.hashes, &listed.hash) {
         tokio::select! {
             _ = hashes.learn_from_copy(&context.client, (source, &entry), &target) => {}
             () = context.control.cancelled() => {}

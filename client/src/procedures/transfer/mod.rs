@@ -10,12 +10,11 @@ mod context;
 mod destination;
 mod directories;
 mod exact;
-pub(super) mod exact_time;
 pub(super) mod fetch;
+mod metadata;
 mod options;
 mod permissions;
 pub(super) mod plan;
-pub(super) mod preserve;
 mod read_only;
 mod restore;
 mod run;
@@ -46,16 +45,13 @@ pub struct Transfer {
 
 impl Transfer {
     /// Prepares to apply `plan` to the target `named`, which leads to `remote_root`.
-    pub(super) async fn new(
+    pub(super) fn new(
         client: &Client,
         options: Options,
         named: Place,
         remote_root: RemoteRoot,
         mut plan: Plan,
-    ) -> Result<Self, Error> {
-        if matches!(named, Place::Local(_)) {
-            Box::pin(permissions::find_foreign_acls(client, &mut plan)).await?;
-        }
+    ) -> Self {
         let context = Context {
             client: remote_root.writer(client),
             control: Control::new(),
@@ -65,11 +61,11 @@ impl Transfer {
             named,
             remote_root,
         };
-        Ok(Self {
+        Self {
             context,
             plan,
             not_kept: NotKept::default(),
-        })
+        }
     }
 
     /// Makes the transfer use and extend these `hashes`.

@@ -1,13 +1,9 @@
 //! Chooses the permissions that a transfer asks for, and warns where a copy may not have those that the user expects.
 
-use gabion_protocol::permissions::{Intent, Lost, NewEntry, NewMode, OWNER_BITS, Permissions, WINDOWS_ACL, decide};
+use gabion_protocol::permissions::{Intent, Lost, NewEntry, NewMode, OWNER_BITS, Permissions, decide};
 use gabion_protocol::text::count;
 
-use super::plan::{Act, Plan, Step};
-use crate::procedures::tree::lookup;
-use crate::procedures::tree::place::Place;
 use crate::procedures::{Control, Event};
-use crate::{Client, Error};
 
 /// Returns what the copy of an entry with this `mode` asks for. If the transfer `preserves` permissions, it sets them at its end. Until
 /// then the copy has neither the group nor the ACLs of its source, and a directory is private.
@@ -23,21 +19,6 @@ pub(super) fn for_copy((mode, has_foreign_acl): (u32, bool), kind: NewEntry, pre
         (true, NewEntry::Directory) => NewMode::chosen(OWNER_BITS),
         (true, NewEntry::File | NewEntry::Symlink) => NewMode::chosen(source.mode()),
     }
-}
-
-/// Finds out which of the entries that `plan` downloads have an ACL of Windows.
-pub(super) async fn find_foreign_acls(client: &Client, plan: &mut Plan) -> Result<(), Error> {
-    let source = |step: &Step| match step.places().ok()?.source {
-        Place::Cluster(path) if matches!(step.act, Act::Make | Act::Copy) => Some(path),
-        Place::Cluster(_) | Place::Local(_) => None,
-    };
-    let paths = Vec::from_iter(plan.steps.iter().filter_map(source));
-    let found = lookup::all_with_attribute(client, paths, WINDOWS_ACL).await?;
-    for step in &mut plan.steps {
-        let stored = source(step).and_then(|path| found.get(&path));
-        step.node.has_foreign_acl = stored.is_some_and(|stored| stored.attribute(WINDOWS_ACL).is_some());
-    }
-    Ok(())
 }
 
 /// The entries whose permissions the user should know about.

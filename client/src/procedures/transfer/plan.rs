@@ -101,16 +101,6 @@ fn differs_in_time_or_mode(roots: &Route, source: &Node, target: &Node) -> bool 
         || matches!(roots.target, Place::Cluster(_)) && source.mode != target.mode
 }
 
-/// An entry whose metadata is transferred.
-#[derive(Debug)]
-pub(crate) struct Preserved {
-    pub(crate) roots: Arc<Route>,
-    /// The path below the two trees.
-    pub(crate) name: String,
-    /// What the target has by then; `None` for a file that is copied first.
-    pub(crate) expected: Option<Node>,
-}
-
 /// Returns the path of `name` below `root`, for the user.
 pub(crate) fn label(root: &Place, name: &str) -> String {
     match name {
@@ -129,8 +119,6 @@ pub(crate) struct Policy {
     pub(crate) clears: bool,
     /// Whether entries that seem to be equal are touched as well, because their attributes are not known.
     pub(crate) touches_all: bool,
-    /// Whether all metadata is transferred with the entries.
-    pub(crate) preserves: bool,
     /// Names that were skipped on either side, with the reason.
     pub(crate) skipped: BTreeMap<String, &'static str>,
 }
@@ -147,7 +135,6 @@ impl Policy {
             deletes: false,
             clears: false,
             touches_all: false,
-            preserves: false,
             skipped: BTreeMap::new(),
         }
     }
@@ -205,9 +192,7 @@ pub(crate) struct Plan {
     pub(crate) steps: Vec<Step>,
     /// Number of files and symlinks that are equal.
     pub(crate) equal: u64,
-    /// Entries whose metadata is transferred at the end.
-    pub(crate) preserved: Vec<Preserved>,
-    /// The directories of an exact copy that are right already. They need their time again if an entry in them changes.
+    /// The directories whose metadata is right already. They need their time again if an entry in them changes.
     pub(crate) directories: Vec<Step>,
     pub(crate) failures: Vec<(String, Error)>,
     /// Describes the metadata that could not be read.
@@ -219,11 +204,6 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// Whether this is the plan of an exact copy.
-    pub(crate) fn is_exact(&self) -> bool {
-        self.steps.first().is_some_and(|step| step.node.details.is_some())
-    }
-
     /// Returns the steps of one kind.
     pub(crate) fn of(&self, act: Act) -> impl DoubleEndedIterator<Item = &Step> {
         self.steps.iter().filter(move |step| step.act == act)
@@ -253,13 +233,6 @@ impl Plan {
         }
     }
 
-    fn preserve(&mut self, policy: &Policy, name: &str, expected: Option<Node>) {
-        if policy.preserves {
-            let (roots, name) = (Arc::clone(&policy.roots), name.to_owned());
-            self.preserved.push(Preserved { roots, name, expected });
-        }
-    }
-
     fn create(&mut self, policy: &Policy, name: String, source: Node, found: Option<Node>, why: Cow<'static, str>) {
         // The failure of the entry above was reported. If that is a symlink, this one would be written through it.
         if self.decision_above(&name) == Some(Decision::Kept) {
@@ -273,9 +246,6 @@ impl Plan {
             );
             self.failures.push((name, failure));
             return;
-        }
-        if !source.is_pipe {
-            self.preserve(policy, &name, (!source.is_file()).then(|| source.clone()));
         }
         let act = match source.kind {
             EntryKind::Directory => Act::Make,
@@ -324,18 +294,13 @@ impl Plan {
             };
             return steps.push(policy.step(Act::Touch, name, source, Some(target), "attributes"));
         }
-        if !policy.preserves && !policy.touches_all {
+        if !policy.touches_all {
             if source.target().is_none() {
                 self.cautions
                     .compare((source.mode, target.mode), || label(&policy.roots.target, &name));
             }
             source.mode = target.mode;
         }
-        let touched = Node {
-            modified_ms: source.modified_ms.or(target.modified_ms),
-            ..target.clone()
-        };
-        self.preserve(policy, &name, Some(touched));
         let is_touched = differs_in_time_or_mode(&policy.roots, &source, &target);
         if policy.touches_all || is_touched && source.kind == EntryKind::File {
             let why = if is_touched { "time or mode" } else { "" };
@@ -381,7 +346,6 @@ impl Plan {
         };
         self.steps
             .retain(|step| step.act != Act::Remove && is_possible(&step.name));
-        self.preserved.retain(|entry| is_possible(&entry.name));
     }
 }
 

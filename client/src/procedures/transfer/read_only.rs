@@ -34,9 +34,6 @@ impl<'a> Unlocked<'a> {
             control,
             directories: Vec::new(),
         };
-        if plan.preserved.is_empty() && !plan.is_exact() {
-            return unlocked;
-        }
         // The directory above a tree is not part of the transfer.
         let steps = plan.steps.iter();
         let steps = steps.filter(|step| step.act != Act::Touch && !step.name.is_empty());

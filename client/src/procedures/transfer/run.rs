@@ -1,6 +1,6 @@
 //! Carries out a plan: changes names, moves files in parallel, and counts what has failed.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,9 +11,8 @@ use tokio_util::sync::CancellationToken;
 use super::apply::{change_local, change_remote};
 use super::context::Context;
 use super::plan::{Act, Plan, Step};
-use super::preserve;
 use super::read_only::Unlocked;
-use super::{directories, exact, fetch, send};
+use super::{directories, exact, fetch, metadata, send};
 use crate::local::blocking::on_disk_thread;
 use crate::procedures::Outcome;
 use crate::procedures::control::{Meter, Phase};
@@ -72,8 +71,6 @@ struct Runner<'a> {
     report: Report,
     /// Local directories that could not be created: nothing is written below them.
     barred: Vec<PathBuf>,
-    /// The files that were copied, by their targets, if their metadata is transferred too.
-    copied: Option<HashMap<String, Node>>,
 }
 
 /// Carries out `plan`. What fails is in the result.
@@ -87,14 +84,14 @@ pub(super) async fn run(context: &Arc<Context>, mut plan: Plan) -> Result<Report
         context,
         report: Report::default(),
         barred: Vec::new(),
-        copied: (!plan.preserved.is_empty()).then(HashMap::new),
     };
     runner.report.outcome.succeeded = plan.equal;
     runner.report.outcome.failures = std::mem::take(&mut plan.failures);
     if let (Place::Cluster(_), Some(hashes)) = (&context.named, &context.hashes) {
         hashes.publish(&context.client, &context.control).await;
     }
-    let unlocked = Unlocked::for_plan(context.root(), &plan, &context.control);
+    let preserves = context.options.preserve;
+    let unlocked = preserves.then(|| Unlocked::for_plan(context.root(), &plan, &context.control));
     let mut removed = runner.change(&plan, Act::Clear).await;
     runner.report.directories = runner.change(&plan, Act::Make).await;
     runner.transfer(&plan, &progress).await;
@@ -103,7 +100,7 @@ pub(super) async fn run(context: &Arc<Context>, mut plan: Plan) -> Result<Report
     exact::drop_links_to_failures(&mut plan, &mut runner.report.outcome);
     runner.report.hard_links = runner.change(&plan, Act::HardLink).await;
     runner.report.outcome.succeeded += runner.report.links + runner.report.special_files + runner.report.hard_links;
-    if !plan.is_exact() {
+    if !preserves {
         runner.change(&plan, Act::Touch).await;
     }
     if runner.report.outcome.is_complete() {
@@ -115,17 +112,8 @@ pub(super) async fn run(context: &Arc<Context>, mut plan: Plan) -> Result<Report
     context.cautions.lock().warn(&context.control);
     drop(unlocked);
     // Metadata comes last, because every change in a directory moves its time, and its mode may forbid changes.
-    if plan.is_exact() && !runner.report.outcome.is_hopeless() {
-        runner.report.warnings = exact::set_metadata(context, &plan, &runner.report).await?;
-    } else if !runner.report.outcome.is_hopeless() {
-        let mut copied = runner.copied.take().unwrap_or_default();
-        // A file that could not be copied is left alone.
-        let routes = plan.preserved.into_iter().filter_map(|entry| {
-            let route = entry.roots.join(&entry.name).ok()?;
-            let expected = entry.expected.or_else(|| copied.remove(&route.target.to_string()))?;
-            Some((route, expected))
-        });
-        runner.report.warnings = preserve::preserve(context, routes).await?;
+    if preserves && !runner.report.outcome.is_hopeless() {
+        runner.report.warnings = metadata::set_all(context, &plan, &runner.report).await?;
     }
     runner.report.warnings.append(&mut plan.losses);
     runner.report.took = progress.finish();
@@ -215,9 +203,6 @@ impl Runner<'_> {
                 None => outcome.skipped += 1,
                 Some(Ok(file)) => {
                     outcome.succeeded += 1;
-                    if let (Some(copied), Ok(route)) = (&mut self.copied, step.places()) {
-                        copied.insert(route.target.to_string(), file.entry.clone().into());
-                    }
                     files.push(file);
                 }
                 Some(Err(failure)) => {
@@ -235,7 +220,7 @@ impl Runner<'_> {
 
 async fn change(context: &Context, step: &Step) -> Result<(), Error> {
     context.control.check()?;
-    if step.act == Act::Make && step.node.details.is_none() {
+    if step.act == Act::Make {
         return Box::pin(directories::create(context, step)).await;
     }
     let (replace, parents) = (context.options.replace, context.options.parents);
@@ -297,7 +282,7 @@ async fn copy(
             ))
             .await?
         }
-        false => Box::pin(fetch::fetch(&context, (&remote, source.has_foreign_acl), &local, bar)).await?,
+        false => Box::pin(fetch::fetch(&context, (&remote, &source), &local, bar)).await?,
     };
     let degraded_replicas = match entry.degraded && is_upload {
         true => send::count_replicas(&context, &remote, &entry).await,

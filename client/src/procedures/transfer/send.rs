@@ -58,7 +58,7 @@ pub(super) async fn send(
             )),
         };
         // Opening a FIFO would wait for a writer.
-        if let Some(Ok(found)) = listed.map(|_| path.symlink_metadata()) {
+        if let Some(Ok(found)) = listed.map(|_| path.metadata()) {
             require_listed(Some(&found))?;
         }
         let (file, before) = open(&path, from_stdin)?;

@@ -105,10 +105,7 @@ impl Sources {
         {
             first.node.mode &= root.mode;
         }
-        let policy = Policy {
-            preserves: self.options.preserve,
-            ..Policy::new(source, target)
-        };
+        let policy = Policy::new(source, target);
         let (roots, verb) = (&policy.roots, self.verb());
         for (name, node) in listing.nodes {
             let placed = roots.join(&name).and_then(|to| match node.is_directory() {
@@ -123,6 +120,7 @@ impl Sources {
         let failures = listing.failures.into_iter();
         let failures = failures.map(|(name, failure)| (label(&roots.source, &name), failure));
         self.plan.failures.extend(failures);
+        self.plan.losses.extend(listing.losses);
         self.plan.notes.extend(listing.notes);
         Ok(())
     }

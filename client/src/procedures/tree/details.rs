@@ -1,19 +1,68 @@
-//! What an exact copy must know of an entry, beyond its kind and its length.
+//! What a transfer keeps of each entry, and the details that it must know for that.
 
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 
-use gabion_protocol::messages::master::{DeviceNumber, SpecialFile};
+use gabion_protocol::messages::master::{Computed, DeviceNumber, SpecialFile};
+use gabion_protocol::permissions::{ACL_ATTRIBUTES, WINDOWS_ACL};
 
 use super::metadata::{FileMetadata, Namespaces, SELINUX_LABEL};
 use super::names;
-use crate::Metadata;
-use crate::procedures::transfer::exact_time;
+use crate::local::content_hash;
+use crate::{AttributeFilter, Metadata};
+
+/// The attribute in which releases up to 0.4.0 stored a modification time, as decimal nanoseconds since 1970 **[format]**. It counts
+/// only while the inode has the same millisecond.
+pub(crate) const EXACT_TIME: &str = "gabion.modified";
+pub(crate) const NANOS_PER_MILLI: i128 = 1_000_000;
+
+/// What a transfer keeps. Each choice includes the one before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Keep {
+    /// The content and the modification time of files. Listings have no [`Details`].
+    Content,
+    /// Modes, owners, groups, ACLs, exact times and `user.*` attributes, as `--preserve` asks for.
+    Metadata,
+    /// Hard links, special files, unusual names and all attributes, as `--archive` asks for.
+    Everything,
+}
+
+impl Keep {
+    /// Returns the choice that the options `preserve` and `archive` stand for.
+    pub(crate) fn of(preserve: bool, archive: bool) -> Self {
+        match (preserve, archive) {
+            (_, true) => Self::Everything,
+            (true, false) => Self::Metadata,
+            (false, false) => Self::Content,
+        }
+    }
+
+    /// Returns the attributes that are transferred, of those that are `accessible`.
+    pub(super) fn namespaces(self, accessible: Namespaces) -> Namespaces {
+        match self {
+            Self::Everything => accessible,
+            Self::Content | Self::Metadata => Namespaces::User,
+        }
+    }
+
+    /// Returns what must be read with each entry of the cluster.
+    pub(crate) fn filter(self) -> AttributeFilter {
+        let fields: &[Computed] = match self {
+            Self::Content => &[],
+            Self::Metadata | Self::Everything => &[Computed::Posix, Computed::Ordinary],
+        };
+        AttributeFilter::computed(fields, [content_hash::ATTRIBUTE, WINDOWS_ACL])
+    }
+}
 
 /// Identifies an inode on one side of a transfer: its device, or 0 on the cluster, and its number.
 pub(crate) type InodeId = (u64, u64);
 
+/// What is known of an entry beyond its kind and its length.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Details {
+    pub(crate) keep: Keep,
+    /// The attributes that were read.
+    pub(crate) namespaces: Namespaces,
     pub(crate) metadata: FileMetadata,
     pub(crate) special: Option<SpecialFile>,
     pub(crate) inode: InodeId,
@@ -24,7 +73,12 @@ pub(crate) struct Details {
 }
 
 impl Details {
-    pub(super) fn of_local(found: &std::fs::Metadata, metadata: FileMetadata) -> Self {
+    pub(crate) fn of_local(
+        found: &std::fs::Metadata,
+        metadata: FileMetadata,
+        keep: Keep,
+        namespaces: Namespaces,
+    ) -> Self {
         let (major, minor) = (rustix::fs::major(found.rdev()), rustix::fs::minor(found.rdev()));
         let special = match found.file_type() {
             kind if kind.is_fifo() => Some(SpecialFile::Fifo),
@@ -34,6 +88,8 @@ impl Details {
             _ => None,
         };
         Self {
+            keep,
+            namespaces,
             metadata,
             special,
             inode: (found.dev(), found.ino()),
@@ -42,21 +98,20 @@ impl Details {
         }
     }
 
-    /// Takes the attributes out of `found`, which must have been read with all of them and with its POSIX fields.
-    pub(crate) fn of_remote(found: &mut Metadata, namespaces: Namespaces) -> Self {
-        let (posix, entry) = (found.posix(), &found.entry);
-        let mut attributes = std::mem::take(&mut found.attributes);
-        let modified = match exact_time::known(entry.modified_ms, &attributes) {
-            whole if whole == exact_time::cut_to_millis(whole) => {
-                whole + i128::from(posix.map_or(0, |posix| posix.modified.nanos()))
-            }
-            exact => exact,
-        };
-        attributes
-            .extended
-            .retain(|(name, _)| namespaces.transfers(name) || name.starts_with(names::ATTRIBUTE_PREFIX));
+    /// Takes the attributes out of `found`, which must have been read with the [filter](Keep::filter) of `keep`.
+    pub(crate) fn of_remote(found: &mut Metadata, keep: Keep) -> Self {
+        let (posix, namespaces) = (found.posix(), keep.namespaces(Namespaces::All));
+        let nanos = posix.map_or(0, |posix| posix.modified.nanos());
+        let modified = exact_time(found.entry.modified_ms, nanos, found.attribute(EXACT_TIME));
+        let (entry, mut attributes) = (&found.entry, std::mem::take(&mut found.attributes));
+        // Even if a Windows ACL is not transferred, it makes the copy private.
+        attributes.extended.retain(|(name, _)| {
+            namespaces.transfers(name) || name == WINDOWS_ACL || name.starts_with(names::ATTRIBUTE_PREFIX)
+        });
         attributes.extended.shrink_to_fit();
         Self {
+            keep,
+            namespaces,
             metadata: FileMetadata {
                 is_link: entry.target().is_some(),
                 mode: entry.mode,
@@ -70,13 +125,14 @@ impl Details {
         }
     }
 
-    /// Returns the attributes of this target that `source` lacks, and that a transfer removes.
-    pub(crate) fn surplus<'a>(&'a self, source: &'a Self) -> impl Iterator<Item = &'a str> {
-        let wanted = &source.metadata.attributes.extended;
-        let names = self.metadata.attributes.extended.iter().map(|(name, _)| name.as_str());
-        names.filter(|name| {
-            Namespaces::All.transfers(name) && *name != SELINUX_LABEL && wanted.iter().all(|(kept, _)| kept != name)
-        })
+    /// Whether a target of this source loses its attribute `name`. `is_local` says on which side the target is. Only an exact copy
+    /// removes local attributes other than ACLs, because they cannot be recovered.
+    pub(crate) fn removes(&self, name: &str, is_local: bool) -> bool {
+        let is_removable = match is_local && self.keep != Keep::Everything {
+            true => ACL_ATTRIBUTES.contains(&name),
+            false => self.namespaces.transfers(name) && name != SELINUX_LABEL,
+        };
+        is_removable && self.metadata.attributes.extended.iter().all(|(kept, _)| kept != name)
     }
 
     /// Whether this target has all the metadata of `source`. `is_local` says on which side the target is.
@@ -88,12 +144,40 @@ impl Details {
             .attributes
             .extended
             .iter()
-            .filter(|(name, _)| !is_local || Namespaces::All.transfers(name));
+            .filter(|(name, _)| !is_local || !name.starts_with(names::ATTRIBUTE_PREFIX));
         wanted.modified == found.modified
             && (wanted.is_link || wanted.mode == found.mode)
             && is_same(&wanted.attributes.owner, &found.attributes.owner)
             && is_same(&wanted.attributes.group, &found.attributes.group)
             && needed.all(|attribute| found.attributes.extended.contains(attribute))
-            && self.surplus(source).next().is_none()
+            && !found
+                .attributes
+                .extended
+                .iter()
+                .any(|(name, _)| source.removes(name, is_local))
+    }
+}
+
+/// Returns the modification time of an inode in nanoseconds since 1970. `attribute` is the value of its [`EXACT_TIME`].
+fn exact_time(modified_ms: i64, nanos: u32, attribute: Option<&[u8]>) -> i128 {
+    let (millis, nanos) = (i128::from(modified_ms), i128::from(nanos));
+    let stored = attribute.and_then(|value| str::from_utf8(value).ok()?.parse::<i128>().ok());
+    stored
+        .filter(|exact| exact / NANOS_PER_MILLI == millis)
+        .unwrap_or(millis * NANOS_PER_MILLI + nanos)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_old_attribute_counts_only_with_its_own_millisecond() {
+        let attribute = Some("1123456789".as_bytes());
+        assert_eq!(exact_time(1123, 0, attribute), 1_123_456_789);
+        assert_eq!(exact_time(1124, 7, attribute), 1_124_000_007);
+        assert_eq!(exact_time(1123, 7, Some("no number".as_bytes())), 1_123_000_007);
+        assert_eq!(exact_time(-1, 0, Some("-1500001".as_bytes())), -1_500_001);
+        assert_eq!(exact_time(-2, 499_999, None), -1_500_001);
     }
 }

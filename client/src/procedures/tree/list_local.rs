@@ -1,34 +1,43 @@
-//! Lists trees of this machine.
+//! Lists trees of this machine, with two system calls for each entry that has no extended attributes.
 
+use std::fs::FileType;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
 use gabion_protocol::permissions::STICKY;
-use walkdir::{DirEntry, WalkDir};
+use walkdir::WalkDir;
 
+use super::details::{Details, Keep};
 use super::listing::{Listing, Node, Selection};
-use super::local;
+use super::metadata::{FileMetadata, Namespaces};
+use super::{local, names};
 use crate::local::acls;
 use crate::local::blocking::on_disk_thread;
-use crate::{EntryKind, Error, ErrorCode};
+use crate::local::user_names::UserNames;
+use crate::{EntryKind, Error, ErrorCode, name_encoding};
 
 /// Why devices, pipes and sockets are skipped.
 pub(crate) const NO_FILE: &str = "not a regular file";
 
 impl Listing {
     /// Lists a tree as [`Self::local`] does, on a thread that may block.
-    pub(crate) async fn local_in_background(root: &Path, what: &Selection, is_target: bool) -> Result<Self, Error> {
+    pub(crate) async fn local_in_background(
+        root: &Path,
+        (what, keep): (&Selection, Keep),
+        is_target: bool,
+    ) -> Result<Self, Error> {
         let (root, what) = (root.to_owned(), what.clone());
-        on_disk_thread(move || Self::local(&root, &what, is_target)).await
+        on_disk_thread(move || Self::local(&root, &what, &Reader::new(keep), is_target)).await
     }
 
     /// Lists the local file or tree `root`. If it `is_target` of a transfer, its names need not be valid on the cluster.
     ///
     /// # Errors
     /// [`Error`] if there is nothing at `root`, or neither a file nor a directory.
-    pub(crate) fn local(root: &Path, what: &Selection, is_target: bool) -> Result<Self, Error> {
-        let found = std::fs::metadata(root).map_err(|error| Error::file("read", root.display(), &error))?;
+    pub(crate) fn local(root: &Path, what: &Selection, reader: &Reader, is_target: bool) -> Result<Self, Error> {
+        // The root itself may be a symlink, because the user named it.
+        let found = std::fs::metadata(root).map_err(local::cannot("read", root))?;
         if !(found.is_dir() || found.is_file()) {
             return Err(Error::refused(
                 ErrorCode::InvalidArgument,
@@ -36,8 +45,12 @@ impl Listing {
                 "specify a regular file or a directory",
             ));
         }
-        // The root itself may be a symlink, because the user named it.
-        let mut listing = Self::single(narrowed(root, &found));
+        let (mut listing, is_exact) = (Self::default(), reader.keep == Keep::Everything);
+        let top = reader.node(root, &found, &mut listing.losses)?;
+        listing.nodes.insert(String::new(), top);
+        if found.is_file() {
+            return Ok(listing);
+        }
         let mut walk = WalkDir::new(root)
             .min_depth(1)
             .follow_links(what.dereference)
@@ -45,15 +58,17 @@ impl Listing {
         while let Some(next) = walk.next() {
             let (path, is_directory) = match &next {
                 Ok(entry) => (entry.path(), entry.file_type().is_dir()),
-                // A symlink that leads back stands for a directory; what one that leads nowhere stands for is not known.
+                // A symlink that causes a loop stands for a directory. The kind of a missing target is not known.
                 Err(error) => (error.path().unwrap_or(root), error.loop_ancestor().is_some()),
             };
-            let inside = path.strip_prefix(root).unwrap_or(path).to_owned();
-            let name = inside.to_string_lossy().into_owned();
-            let shown = path.display().to_string();
+            let inside = path.strip_prefix(root).unwrap_or(path);
+            let name = match is_exact {
+                true => Vec::from_iter(inside.iter().map(|name| names::stored(name).0)).join("/"),
+                false => inside.to_string_lossy().into_owned(),
+            };
             let bytes = inside.as_os_str().as_encoded_bytes();
             let is_excluded = !name.is_empty() && what.filter.excludes(bytes, is_directory);
-            if is_excluded || inside.ends_with(SNAPSHOT_DIRECTORY) {
+            if is_excluded || !is_exact && inside.ends_with(SNAPSHOT_DIRECTORY) {
                 if is_directory && next.is_ok() {
                     walk.skip_current_dir();
                 }
@@ -62,19 +77,31 @@ impl Listing {
                 } else if is_target {
                     listing.skipped.insert(name, "a reserved name");
                 } else {
-                    listing.failures.push((name, local::reserved(&shown)));
+                    listing.failures.push((name, local::reserved(&path.display())));
                 }
                 continue;
             }
-            let listed = match next {
-                Ok(entry) => local::text(&inside).and_then(|_| node(&entry)),
-                Err(error) => Err(failure(error.path().unwrap_or(root), &error)),
-            };
-            match listed {
-                Ok(Some(node)) => drop(listing.nodes.insert(name, node)),
-                Ok(None) => {
-                    listing.notes.push(format!("skipped {shown}: {NO_FILE}"));
+            let is_ordinary = |kind: FileType| kind.is_dir() || kind.is_file() || kind.is_symlink();
+            let found = match &next {
+                Ok(entry) if !is_exact && !is_ordinary(entry.file_type()) => {
+                    listing.notes.push(format!("skipped {}: {NO_FILE}", path.display()));
                     listing.skipped.insert(name, NO_FILE);
+                    continue;
+                }
+                Ok(entry) if is_exact => entry.metadata().map_err(|error| failure(path, &error)),
+                Ok(entry) => local::text(inside).and_then(|_| entry.metadata().map_err(|error| failure(path, &error))),
+                Err(error) => Err(failure(path, error)),
+            };
+            match found.and_then(|found| reader.node(path, &found, &mut listing.losses)) {
+                Ok(mut node) => {
+                    if let (true, Some(local), Some(details)) = (is_exact, inside.file_name(), &mut node.details) {
+                        let (stored, original) = names::stored(local);
+                        details.metadata.attributes.extended.extend(original);
+                        if *local != *stored {
+                            listing.local_names.insert(stored, local.to_owned());
+                        }
+                    }
+                    listing.nodes.insert(name, node);
                 }
                 Err(failure) => listing.failures.push((name, failure)),
             }
@@ -88,30 +115,64 @@ fn failure(path: &Path, error: &walkdir::Error) -> Error {
     Error::file("read", path.display(), &cause.into())
 }
 
-/// Returns what was found, or `None` for a device, pipe or socket.
-fn node(entry: &DirEntry) -> Result<Option<Node>, Error> {
-    let kind = entry.file_type();
-    if !(kind.is_dir() || kind.is_file() || kind.is_symlink()) {
-        return Ok(None);
-    }
-    let found = entry.metadata().map_err(|error| failure(entry.path(), &error))?;
-    if !kind.is_symlink() {
-        return Ok(Some(narrowed(entry.path(), &found)));
-    }
-    let target = local::link_target(entry.path())?;
-    Ok(Some(Node {
-        length: target.len() as u64,
-        kind: EntryKind::Link { target },
-        ..Node::from(&found)
-    }))
+/// Reads as much of a local entry as a transfer keeps.
+#[derive(Debug)]
+pub(crate) struct Reader {
+    keep: Keep,
+    pub(crate) people: UserNames,
+    pub(crate) namespaces: Namespaces,
 }
 
-/// Describes the file or directory that was `found` at `path`.
-fn narrowed(path: &Path, found: &std::fs::Metadata) -> Node {
-    let sticky = if found.is_dir() { found.mode() & STICKY } else { 0 };
-    Node {
-        mode: acls::narrowed_mode_at(path, local::mode_of(found) | sticky),
-        ..Node::from(found)
+impl Reader {
+    pub(crate) fn new(keep: Keep) -> Self {
+        let (people, namespaces) = match keep {
+            Keep::Content => (UserNames::default(), Namespaces::User),
+            Keep::Metadata | Keep::Everything => (UserNames::here(), keep.namespaces(Namespaces::accessible())),
+        };
+        Self {
+            keep,
+            people,
+            namespaces,
+        }
+    }
+
+    /// Describes the entry that was `found` at `path`. Attributes that cannot be read or stored are described in `losses`.
+    pub(crate) fn node(&self, path: &Path, found: &std::fs::Metadata, losses: &mut Vec<String>) -> Result<Node, Error> {
+        let mut node = Node::from(found);
+        if found.is_symlink() {
+            let target = self.link_target(path)?;
+            (node.length, node.kind) = (target.len() as u64, EntryKind::Link { target });
+        }
+        if self.keep != Keep::Content {
+            let metadata = FileMetadata::of_local(path, found, (&self.people, self.namespaces), losses)?;
+            node.mode = metadata.mode;
+            node.details = Some(Box::new(Details::of_local(found, metadata, self.keep, self.namespaces)));
+        } else if !found.is_symlink() {
+            let sticky = if found.is_dir() { found.mode() & STICKY } else { 0 };
+            node.mode = acls::narrowed_mode_at(path, node.mode | sticky);
+        }
+        Ok(node)
+    }
+
+    /// Returns the target of the symlink `path`, as the cluster stores it.
+    fn link_target(&self, path: &Path) -> Result<String, Error> {
+        let target = std::fs::read_link(path).map_err(local::cannot("read", path))?;
+        let (stored, why) = match self.keep {
+            Keep::Everything => (
+                name_encoding::encode(target.as_os_str()),
+                "has the reserved character U+FDD0",
+            ),
+            Keep::Content | Keep::Metadata => (target.to_str().map(Into::into), "is not valid UTF-8"),
+        };
+        stored.map(String::from).ok_or_else(|| {
+            let path = path.display();
+            let message = format!("cannot store the symlink {path} on the cluster: its target {target:?} {why}");
+            Error::refused(
+                ErrorCode::InvalidPath,
+                message,
+                "rename the target, then recreate the symlink",
+            )
+        })
     }
 }
 
@@ -127,7 +188,7 @@ mod tests {
             dereference,
             ..Selection::default()
         };
-        Listing::local(root, &what, false)
+        Listing::local(root, &what, &Reader::new(Keep::Content), false)
     }
 
     #[test]

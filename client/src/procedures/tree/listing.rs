@@ -5,17 +5,19 @@
 //! Invariant: what could not be listed is reported, and never counts as absent.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
-use std::ffi::OsStr;
+use std::collections::{BTreeMap, HashMap};
+use std::ffi::{OsStr, OsString};
 use std::fmt::Display;
 
 use gabion_protocol::messages::master::SpecialFile;
+use gabion_protocol::permissions::WINDOWS_ACL;
 
-use super::details::Details;
+use super::details::{Details, Keep};
 use super::local;
 use crate::base::options::options;
+use crate::local::content_hash::ContentHash;
 use crate::procedures::filter::Filter;
-use crate::{Entry, EntryKind, Error, ErrorCode};
+use crate::{Entry, EntryKind, Error, ErrorCode, FileVersion, Metadata};
 
 /// A file, directory or symlink.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,13 +33,35 @@ pub(crate) struct Node {
     pub(crate) has_foreign_acl: bool,
     /// The CRC of a file, if it is known without reading it.
     pub(crate) crc: Option<u32>,
+    /// The version of an entry on the cluster, if that was read.
+    pub(crate) version: Option<FileVersion>,
+    /// The hash that the cluster has recorded for that version.
+    pub(crate) hash: Option<Box<ContentHash>>,
     /// Whether it is a pipe: its length is not known, and it can be read only once.
     pub(crate) is_pipe: bool,
-    /// Everything else about it, if it was listed for an exact copy.
+    /// Everything else about it, if more than its content is kept.
     pub(crate) details: Option<Box<Details>>,
 }
 
 impl Node {
+    /// Describes an entry of the cluster that was read with the [filter](Keep::filter) of `keep`.
+    pub(crate) fn of_remote(mut found: Metadata, keep: Keep) -> Self {
+        Self {
+            version: Some(found.version()),
+            hash: ContentHash::recorded(&found).map(Box::new),
+            has_foreign_acl: found.attribute(WINDOWS_ACL).is_some(),
+            details: (keep != Keep::Content).then(|| Box::new(Details::of_remote(&mut found, keep))),
+            ..Self::from(found.entry)
+        }
+    }
+
+    /// Returns the details, if the entry was listed for an exact copy.
+    pub(crate) fn exact(&self) -> Option<&Details> {
+        self.details
+            .as_deref()
+            .filter(|details| details.keep == Keep::Everything)
+    }
+
     pub(crate) fn is_directory(&self) -> bool {
         self.kind == EntryKind::Directory
     }
@@ -61,15 +85,15 @@ impl Node {
     /// Returns the target of a symlink as this machine stores it.
     pub(crate) fn local_target(&self) -> Cow<'_, OsStr> {
         let target = self.target().unwrap_or_default();
-        match self.details {
+        match self.exact() {
             Some(_) => crate::name_encoding::decode(target),
             None => OsStr::new(target).into(),
         }
     }
 
-    /// Returns the kind of a special file. Its [`Self::kind`] is that of a regular one.
+    /// Returns the kind of a special file in an exact copy. Its [`Self::kind`] is that of a regular one.
     pub(crate) fn special(&self) -> Option<SpecialFile> {
-        self.details.as_ref()?.special
+        self.exact()?.special
     }
 
     /// Returns the word for this kind of entry.
@@ -104,6 +128,8 @@ impl Node {
             mode: 0,
             has_foreign_acl: false,
             crc: None,
+            version: None,
+            hash: None,
             is_pipe: false,
             details: None,
         }
@@ -168,6 +194,10 @@ pub(crate) struct Listing {
     pub(crate) skipped: BTreeMap<String, &'static str>,
     /// The skipped names that a pattern excludes, and whether each is a directory.
     excluded: Vec<(String, bool)>,
+    /// The local form of the stored names that differ from it.
+    pub(crate) local_names: HashMap<String, OsString>,
+    /// Describes the attributes that could not be read.
+    pub(crate) losses: Vec<String>,
     /// Notes for the user.
     pub(crate) notes: Vec<String>,
 }

@@ -73,16 +73,16 @@ pub(crate) fn make_directory(path: &PinnedPath, mode: u32) -> Result<(), Error> 
     }
 }
 
-/// Creates the symlink `path`. With `replace`, an existing file or symlink is replaced, but never a directory. If a
-/// symlink with the same target exists, nothing is done.
-pub(crate) fn make_link(path: &PinnedPath, target: &str, replace: bool) -> Result<(), Error> {
-    let cannot = |error: io::Error| Error::file("create the symlink", path.display(), &error);
+/// Creates the symlink `path`. With `replace`, an existing file or symlink is replaced, but never a directory. Without it, a
+/// symlink with the same target is no error.
+pub(crate) fn make_link(path: &PinnedPath, target: impl AsRef<Path>, replace: bool) -> Result<(), Error> {
+    let (cannot, target) = (cannot("create the symlink", path.shown()), target.as_ref());
     match std::os::unix::fs::symlink(target, path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
         made => return made.map_err(cannot),
     }
     let found = std::fs::symlink_metadata(path).map_err(cannot)?;
-    if found.is_symlink() && std::fs::read_link(path).is_ok_and(|there| there == Path::new(target)) {
+    if !replace && std::fs::read_link(path).is_ok_and(|there| there == target) {
         return Ok(());
     }
     if found.is_dir() {
@@ -109,21 +109,6 @@ pub(crate) fn put_in_place(path: &Path, create: impl FnOnce(&Path) -> io::Result
     // A rename also leaves its source if both names are links to one file.
     let _ = std::fs::remove_file(&beside);
     renamed
-}
-
-/// Returns the target of a local symlink, if it is text.
-pub(crate) fn link_target(path: &Path) -> Result<String, Error> {
-    let target = std::fs::read_link(path).map_err(|error| Error::file("read", path.display(), &error))?;
-    target.into_os_string().into_string().map_err(|target| {
-        Error::refused(
-            ErrorCode::InvalidPath,
-            format!(
-                "cannot store the symlink {} on the cluster: its target {target:?} is not valid UTF-8",
-                path.display()
-            ),
-            "give the target a UTF-8 name, then recreate the symlink",
-        )
-    })
 }
 
 /// Returns the failure for a `target` that exists and may not be replaced.
@@ -279,10 +264,10 @@ mod tests {
         make_link(&at("l"), "one", false).unwrap();
         assert_eq!(make_link(&at("l"), "two", false).unwrap_err().exit_code(), 4);
         make_link(&at("l"), "two", true).unwrap();
-        assert_eq!(link_target(&at("l")).unwrap(), "two");
+        assert_eq!(at("l").read_link().unwrap(), Path::new("two"));
         std::fs::write(at("f"), "1").unwrap();
         make_link(&at("f"), "nowhere", true).unwrap();
-        assert_eq!(link_target(&at("f")).unwrap(), "nowhere");
+        assert_eq!(at("f").read_link().unwrap(), Path::new("nowhere"));
         make_directory(&at("d"), 0o777).unwrap();
         assert_eq!(make_link(&at("d"), "x", true).unwrap_err().exit_code(), 4);
         assert_eq!(

@@ -1,10 +1,10 @@
 //! Where a tree of files is, on this machine or on the cluster, and what it contains.
 
 pub(super) mod details;
+pub(super) mod hidden;
 pub(super) mod jobs;
-pub(super) mod list_details;
 pub(super) mod list_local;
-mod list_remote;
+pub(super) mod list_remote;
 pub(super) mod listing;
 pub(super) mod local;
 pub(super) mod lookup;

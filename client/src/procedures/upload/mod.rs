@@ -4,12 +4,12 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 
-use gabion_protocol::Feature;
-
 use super::Control;
 use super::transfer::plan::Plan;
 use super::transfer::sources::Sources;
 use super::transfer::{Options, Transfer};
+use super::tree::details::Keep;
+use super::tree::list_local::Reader;
 use super::tree::listing::{Listing, Node};
 use super::tree::local;
 use super::tree::lookup::find;
@@ -46,9 +46,6 @@ pub async fn plan(
     // A new client opens its session in the same round trip. If both requests fail, the session's error is reported.
     let finding = Box::pin(async { Ok(find(client, target).await) });
     let ((), found) = tokio::try_join!(client.open_session(), finding)?;
-    if options.precondition.is_some() && !client.state.masters.has_reached(Feature::Edits.level()) {
-        client.require_change_options().await?;
-    }
     let is_directory = found?.map(|entry| entry.is_directory());
     let (paths, to, how) = (sources.to_vec(), target.clone(), options.clone());
     let placing = on_disk_thread(move || place(&paths, &to, is_directory, how));
@@ -61,23 +58,24 @@ pub async fn plan(
         false => RemoteRoot::default(),
     };
     let named = Place::Cluster(target.clone());
-    Transfer::new(client, options.clone(), named, remote_root, plan).await
+    Ok(Transfer::new(client, options.clone(), named, remote_root, plan))
 }
 
 /// Decides where `sources` go. `is_directory` says what is at `target`. A source that cannot be uploaded
 /// is among the failures of the plan.
 fn place(sources: &[PathBuf], target: &FsPath, is_directory: Option<bool>, options: Options) -> Result<Plan, Error> {
     let target = Place::Cluster(target.clone());
+    let reader = Reader::new(Keep::of(options.preserve, false));
     let mut all = Sources::new(target, is_directory, sources.len(), options)?;
     for source in sources {
-        if let Err(failure) = add(&mut all, source) {
+        if let Err(failure) = add(&mut all, source, &reader) {
             all.plan.failures.push((source.display().to_string(), failure));
         }
     }
     Ok(all.plan)
 }
 
-fn add(all: &mut Sources, source: &Path) -> Result<(), Error> {
+fn add(all: &mut Sources, source: &Path, reader: &Reader) -> Result<(), Error> {
     let place = Place::Local(source.to_owned());
     let pipe = || {
         Listing::single(Node {
@@ -100,11 +98,11 @@ fn add(all: &mut Sources, source: &Path) -> Result<(), Error> {
         return all.add(place, None, pipe());
     }
     let found = std::fs::metadata(source).map_err(|error| Error::file("read", source.display(), &error))?;
-    let listing = if found.is_dir() {
+    if found.is_dir() {
         all.require_recursive(&place)?;
-        Listing::local(source, &all.options.selection, false)?
-    } else if found.is_file() {
-        Listing::single(Node::from(&found))
+    }
+    let listing = if found.is_dir() || found.is_file() {
+        Listing::local(source, &all.options.selection, reader, false)?
     } else if found.file_type().is_fifo() {
         pipe()
     } else {

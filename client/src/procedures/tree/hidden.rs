@@ -1,27 +1,31 @@
-//! Finds the local entries whose sources a confined key cannot see. They may well exist, so they must not count as removed.
+//! Finds the local entries whose counterparts a confined key cannot see. They may well exist, so they must not count as missing.
 
 use std::collections::{BTreeMap, HashSet};
 
 use gabion_protocol::access::Reach;
 use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
 
-use crate::procedures::tree::listing::Listing;
-use crate::{FsPath, Rights};
+use super::listing::Listing;
+use crate::{Client, Error, FsPath, Rights};
 
-/// Takes those entries out of `target` that are in a directory of which `source` may show only a part, and returns their names.
-/// `source` was listed at `root`, a path without symlinks, and `rights` are those before and after the listing.
-pub(super) fn take(
+/// Takes those entries out of the local listing `target` that are in a directory of which `source` may show only a part, and returns
+/// their names. `source` was listed at `root`, and `before` are the key's rights before that.
+pub(crate) async fn take(
+    client: &Client,
     (root, source): (&FsPath, &Listing),
     target: &mut Listing,
-    rights: &[Rights],
+    before: Rights,
     follows_symlinks: bool,
-) -> Vec<String> {
+) -> Result<Vec<String>, Error> {
+    // A grant may have changed during the listing.
+    let (now, (root, _)) = tokio::try_join!(client.rights(), client.resolve(root))?;
+    let rights = [before, now.rights];
     let is_inside = |path: &str| rights.iter().all(|rights| rights.reach(path) == Reach::Inside);
     if is_inside("/") {
-        return Vec::new();
+        return Ok(Vec::new());
     }
     let partial = source.nodes.iter().filter(|(name, node)| {
-        node.is_directory() && (!is_inside(&live_path(root, name)) || follows_symlinks && node.may_be_bare())
+        node.is_directory() && (!is_inside(&live_path(&root, name)) || follows_symlinks && node.may_be_bare())
     });
     let partial = HashSet::<&str>::from_iter(partial.map(|(name, _)| name.as_str()));
     let is_hidden = |name: &str| {
@@ -38,7 +42,7 @@ pub(super) fn take(
         }
     }
     target.nodes = visible;
-    hidden
+    Ok(hidden)
 }
 
 /// Returns the path of `name` below `root`, as grants spell it. A grant also covers its directory in the snapshots above it.
