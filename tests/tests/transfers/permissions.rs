@@ -116,7 +116,7 @@ fn an_acl_that_is_not_copied_still_keeps_users_out() {
 }
 
 #[test]
-fn a_directory_that_the_key_cannot_see_is_not_deleted() {
+fn a_directory_that_the_key_cannot_see_is_neither_deleted_nor_missing() {
     let cluster = Cluster::plan().masters(1).start();
     let key = cluster.issue("client", "job", "job.key");
     let change = |line: &str| {
@@ -142,6 +142,24 @@ fn a_directory_that_the_key_cannot_see_is_not_deleted() {
     change("withdraw job /teams/b");
     shell(&cluster, "gabion rm /teams/a/gone");
     assert_eq!(shell(&cluster, &sync), "copy/a/f copy/b/f\n");
+    let check = format!(
+        "touch copy/a/new; {{ gabion --key-file {} check copy /teams || [ $? = 8 ]; }} | awk '!/^FOUND/ {{ print $1, $2 }}'",
+        key.display()
+    );
+    assert_eq!(shell(&cluster, &check), "missing a/new\nunreadable b\n");
+}
+
+#[test]
+fn exact_times_are_stored_in_the_inode_and_still_read_from_the_old_attribute() {
+    let cluster = Cluster::borrowed();
+    let times = shell(
+        &cluster,
+        "mkdir tree; touch -d @1000.123456789 tree/f; gabion sync --preserve tree gabion:/t
+        gabion sync --preserve -o jsonl tree gabion:/t; gabion xattr get /t/f gabion.modified 2> /dev/null || echo none
+        gabion download -p /t/f new; gabion xattr set /t/f gabion.modified 1000123000007; gabion download -p /t/f old
+        gabion sync --preserve tree gabion:/t; gabion download -p /t/f again; stat -c %.9Y new old again",
+    );
+    assert_eq!(times, "none\n1000.123456789\n1000.123000007\n1000.123456789\n");
 }
 
 #[test]

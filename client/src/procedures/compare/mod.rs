@@ -6,7 +6,7 @@ mod difference;
 pub(super) mod file_diff;
 pub(super) mod hashes;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +17,7 @@ use serde::Serialize;
 
 use super::Control;
 use super::tree::details::Keep;
+use super::tree::hidden;
 use super::tree::jobs::Jobs;
 use super::tree::listing::{Listing, Node, Selection, kind_name};
 use super::tree::names::LocalNames;
@@ -117,10 +118,16 @@ pub async fn trees(
 ) -> Result<Comparison, Error> {
     let comparing = async {
         // A wrong remote path is reported before the local tree is listed.
-        client.resolve(remote).await?;
+        let (_, before) = tokio::try_join!(client.resolve(remote), client.rights())?;
         let what = (&options.selection, Keep::Content);
-        let here = Listing::local_in_background(local, what, false).await?;
-        let there = Listing::remote(client, remote, what, false).await?;
+        let mut here = Listing::local_in_background(local, what, false).await?;
+        let mut there = Listing::remote(client, remote, what, false).await?;
+        let hidden = hidden::take(client, (remote, &there), &mut here, before.rights, what.0.dereference).await?;
+        there.failures.extend(hidden.into_iter().map(|name| {
+            let message = format!("your key cannot see whether {name} exists on the cluster");
+            let help = "ask for a grant that covers it, or exclude it";
+            (name, Error::refused(ErrorCode::WrongRole, message, help))
+        }));
         here.notes.iter().for_each(|note| control.note(note));
         let mut pairs = pair_up(here.nodes, there.nodes);
         let mut comparison = Comparison::default();
@@ -140,9 +147,12 @@ pub async fn trees(
         comparison
             .unlisted
             .extend(here.failures.into_iter().chain(there.failures));
+        let unlisted = BTreeSet::from_iter(comparison.unlisted.iter().map(|(name, _)| Path::new(name)));
         for pair in pairs {
             comparison.counts.add(&pair);
             match pair.verdict {
+                Ok(Some((Difference::OnlyLocal | Difference::OnlyRemote, _)))
+                    if Path::new(&pair.name).ancestors().any(|name| unlisted.contains(name)) => {}
                 Ok(None) => {}
                 Ok(Some((difference, description))) => comparison.findings.push(Finding {
                     name: pair.name,
