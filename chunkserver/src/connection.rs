@@ -13,11 +13,11 @@ use gabion_protocol::erasure::PROXY;
 use gabion_protocol::frame::{Frame, Kind};
 use gabion_protocol::keys::Role;
 use gabion_protocol::limits::STREAMS_PER_CONNECTION_MAX;
-use gabion_protocol::messages::data::{ReplicaCheck, ReplicaRecord, Request, Response, deferral};
+use gabion_protocol::messages::data::{ReplicaCheck, ReplicaRecord, Request, Response};
 use gabion_protocol::messages::{Answer, encode};
 use gabion_protocol::net::{Connection, Incoming, Outgoing};
 use gabion_protocol::token::{Grant, Mode, Token};
-use gabion_protocol::{ErrorCode, WireError};
+use gabion_protocol::{ErrorCause, ErrorCode, WireError};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -316,7 +316,7 @@ impl ConnectionHandler {
         self.tasks.spawn(charge(self.account, async move {
             let _held = (room, working);
             if slow_disk == SlowDisk::Defer && is_on_slow_disk(&pipeline, &wanted.0).await {
-                let answer = Err(deferral("the replica is on a slow disk"));
+                let answer = Err(WireError::caused(ErrorCause::Deferred, "the replica is on a slow disk"));
                 return ignore_lost(reply(&connection, stream, &answer).await);
             }
             // The reading server knows how urgent the replica is, and limits how often it asks. A proxy must not take the turn,

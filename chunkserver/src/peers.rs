@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use gabion_protocol::limits::PEER_DIAL_MS;
 use gabion_protocol::messages::master::ServerAccess;
-use gabion_protocol::net::{Connection, LANES_MAX, Lanes, is_broken_path};
+use gabion_protocol::net::{Connection, LANES_MAX, Lanes};
 use gabion_protocol::paths::Remote;
-use gabion_protocol::{ErrorCode, ServerId, WireError};
+use gabion_protocol::{ErrorCause, ErrorCode, ServerId, WireError};
 use parking_lot::Mutex;
 
 use crate::masters::Masters;
@@ -177,7 +177,7 @@ impl Peers {
                 let fresh = self.masters.access(server).await?;
                 (self.dial(&fresh).await?, fresh)
             }
-            Err(error) if error.code == ErrorCode::Timeout || is_broken_path(&error) => {
+            Err(error) if error.code == ErrorCode::Timeout || error.is(ErrorCause::BrokenPath) => {
                 slot.silence = Some((Instant::now(), error.clone()));
                 return Err(error);
             }

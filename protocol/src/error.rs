@@ -189,6 +189,20 @@ pub enum Action {
     GiveUp,
 }
 
+/// A condition that the [`ErrorCode`] does not distinguish, and that changes how a caller retries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ErrorCause {
+    /// A master is working, but has no time for the request yet. The request has not run.
+    Overloaded,
+    /// The leader's metadata is outdated, so the caller should try other masters.
+    OutdatedLeader,
+    /// The network did not deliver. A peer that is busy, or that has refused or closed the connection, causes other errors.
+    BrokenPath,
+    /// A working chunkserver puts the request off. The caller may ask again, and must not count it as a failure of that server.
+    Deferred,
+}
+
 /// One attempt that was made before the error, and its result.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tried {
@@ -200,6 +214,7 @@ pub struct Tried {
 
 /// An error as it travels between processes and as it is shown to people.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[serde(remote = "Self")]
 #[error("[{code}]: {message}")]
 pub struct WireError {
     /// The condition.
@@ -207,6 +222,9 @@ pub struct WireError {
     pub code: ErrorCode,
     /// What the caller should do.
     pub action: Action,
+    /// The exact condition, if the code covers several.
+    #[serde(skip)]
+    pub cause: Option<ErrorCause>,
     /// What failed, as a sentence such as `cannot write /logs/a: no master is leader`.
     pub message: String,
     /// The address where the leader listens, for [`Action::Redirect`].
@@ -220,17 +238,13 @@ pub struct WireError {
 }
 
 impl WireError {
-    /// No other [`ErrorCode::NoLeader`] has this action, in any release.
-    const AFTER_OUTDATED_LEADER: Action = Action::Retry { after_ms: 100 };
-    /// No other [`ErrorCode::Busy`] of a master has this action, in any release.
-    const AFTER_OVERLOAD: Action = Action::Retry { after_ms: 250 };
-
     /// Returns an error with `code`, its default action and `message`.
     #[must_use]
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self {
             code,
             action: code.default_action(),
+            cause: None,
             message: clip(message.into()),
             leader: None,
             tried: Vec::new(),
@@ -248,34 +262,25 @@ impl WireError {
         error
     }
 
-    /// Returns the refusal of a leader whose metadata is outdated. Its code makes clients try other masters.
+    /// Returns an error with `cause`, and with the code and the action that belong to it.
     #[must_use]
-    pub fn outdated_leader(message: impl Into<String>) -> Self {
-        Self::new(ErrorCode::NoLeader, message).action(Self::AFTER_OUTDATED_LEADER)
+    pub fn caused(cause: ErrorCause, message: impl Into<String>) -> Self {
+        let (code, action) = cause.code_and_action();
+        let mut error = Self::new(code, message);
+        (error.action, error.cause) = (action, Some(cause));
+        error
     }
 
-    /// Returns whether this is the refusal of [`Self::outdated_leader`].
+    /// Returns whether the error has this `cause`.
     #[must_use]
-    pub fn is_outdated_leader(&self) -> bool {
-        (self.code, self.action) == (ErrorCode::NoLeader, Self::AFTER_OUTDATED_LEADER)
+    pub fn is(&self, cause: ErrorCause) -> bool {
+        self.cause == Some(cause)
     }
 
-    /// Returns the refusal of a master that is working, but has no time for the request yet. The request has not run.
-    #[must_use]
-    pub fn overloaded(message: impl Into<String>) -> Self {
-        Self::new(ErrorCode::Busy, message).action(Self::AFTER_OVERLOAD)
-    }
-
-    /// Returns whether this is the refusal of [`Self::overloaded`].
-    #[must_use]
-    pub fn is_overloaded(&self) -> bool {
-        (self.code, self.action) == (ErrorCode::Busy, Self::AFTER_OVERLOAD)
-    }
-
-    /// Returns the error with another action.
+    /// Returns the error with another action. It loses its cause, which describes only the original request.
     #[must_use]
     pub fn action(mut self, action: Action) -> Self {
-        self.action = action;
+        (self.action, self.cause) = (action, None);
         self
     }
 
@@ -376,13 +381,6 @@ mod tests {
         let bytes = postcard::to_stdvec(&error).unwrap();
         assert_eq!(bytes[..2], [9, 1], "code NotLeader, action Redirect");
         assert_eq!(postcard::to_stdvec(&ErrorCode::Interrupted).unwrap(), [31]);
-    }
-
-    #[test]
-    fn an_outdated_leader_is_recognised_as_released_masters_report_it() {
-        let no_leader = WireError::new(ErrorCode::NoLeader, "");
-        assert!(!no_leader.is_outdated_leader());
-        assert!(no_leader.action(Action::Retry { after_ms: 100 }).is_outdated_leader());
     }
 
     #[test]

@@ -67,7 +67,7 @@ pub mod tls;
 pub mod token;
 
 pub use classes::{StorageClass, StoragePolicy};
-pub use error::{Action, ErrorCode, WireError};
+pub use error::{Action, ErrorCause, ErrorCode, WireError};
 pub use features::Feature;
 #[doc(hidden)]
 pub use host::encryption;

@@ -10,10 +10,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use gabion_protocol::frame::{Frame, Kind};
 use gabion_protocol::limits::{BLOCK_BYTES, PACKET_BYTES};
-use gabion_protocol::messages::data::{Request, Response, ToServer, WriteSpec, is_deferral};
+use gabion_protocol::messages::data::{Request, Response, ToServer, WriteSpec};
 use gabion_protocol::messages::{Answer, decode};
 use gabion_protocol::net::Stream;
-use gabion_protocol::{ErrorCode, Feature, ServerId, WireError};
+use gabion_protocol::{ErrorCause, ErrorCode, Feature, ServerId, WireError};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
@@ -113,7 +113,7 @@ impl Pipeline {
         let busy = writer.connection.stopwatches().busy.begin();
         let opened = Box::pin(self.open(&spec, writer.clone(), inbox)).await;
         drop(busy);
-        if !opened.as_ref().is_err_and(is_deferral) {
+        if !opened.as_ref().is_err_and(|error| error.is(ErrorCause::Deferred)) {
             self.counters.record(Operation::OpenWrite, began.into_std(), &opened);
         }
         let answer = opened.as_ref().map(|(_, window, _)| Response::Opened {

@@ -8,7 +8,7 @@ mod hints;
 
 use serde::{Deserialize, Serialize};
 
-use crate::error::{Action, ErrorCode, WireError};
+use crate::error::WireError;
 use crate::hint::Hint;
 use crate::ids::{ChunkId, Generation, Ino, ReplicaNumber, ServerId, UploadGeneration};
 use crate::messages::master::{RecordPosition, SignedAppend};
@@ -152,7 +152,7 @@ pub enum Request {
         server: ServerId,
     },
     /// As [`Self::OpenWrite`], but the stream waits in a queue if memory is short, and its writer receives each [`Notice`]. If its
-    /// turn does not come in time, the answer is a [`deferral`]. Servers know it from [`crate::Feature::BusyDisks`] on.
+    /// turn does not come in time, the request is [deferred](crate::ErrorCause::Deferred). Servers know it from [`crate::Feature::BusyDisks`] on.
     QueueWrite {
         /// The chunk and its chain. The stream can wait only as far down the chain as the servers' numbers ascend.
         spec: WriteSpec,
@@ -164,8 +164,8 @@ pub enum Request {
         /// first server sets it, and ignores what the writer has sent.
         account: Option<u32>,
     },
-    /// As [`Self::Read`], from a reader that has another replica to ask. If the disk is known to be slow, the answer is a
-    /// [`deferral`]. Servers know it from [`crate::Feature::BusyDisks`] on.
+    /// As [`Self::Read`], from a reader that has another replica to ask. If the disk is known to be slow, the request is
+    /// [deferred](crate::ErrorCause::Deferred). Servers know it from [`crate::Feature::BusyDisks`] on.
     ReadUnlessSlow {
         /// The right to read the chunk.
         token: Token,
@@ -367,17 +367,4 @@ pub enum Notice {
     DiskSlow,
     /// Other writers wait for the stream's memory. A writer that has no data to send should seal its chunk.
     MemoryWanted,
-}
-
-/// Returns the error with which a working chunkserver puts a request off. The client may ask again, and must not count it as a
-/// failure of that server. Older clients see an ordinary [`ErrorCode::Busy`].
-#[must_use]
-pub fn deferral(message: &str) -> WireError {
-    WireError::new(ErrorCode::Busy, message).action(Action::Retry { after_ms: 0 })
-}
-
-/// Returns whether `error` is a [`deferral`].
-#[must_use]
-pub fn is_deferral(error: &WireError) -> bool {
-    error.code == ErrorCode::Busy && error.action == Action::Retry { after_ms: 0 }
 }

@@ -11,6 +11,7 @@
 //! | Raft | bytes owned by the masters' Raft module | | master → master |
 
 pub mod data;
+mod encodings;
 mod fields;
 pub mod master;
 

@@ -11,9 +11,9 @@ use super::link::Link;
 use super::tests::{HANG_TIMEOUT, acceptor, client_key, dialer};
 use super::{
     Accepted, Acceptor, ByRole, Connection, ConnectionLimiter, Handshakes, Incoming, RelayRequest, accept, dial,
-    dial_early, dial_relayed, is_broken_path,
+    dial_early, dial_relayed,
 };
-use crate::error::{ErrorCode, WireError};
+use crate::error::{ErrorCause, ErrorCode, WireError};
 use crate::frame::Kind;
 use crate::messages::Answer;
 use crate::tls::{TlsMode, TlsSetting};
@@ -138,7 +138,10 @@ async fn a_refused_connection_is_not_a_broken_path() {
     unused.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let address = unused.local_addr().unwrap().to_string();
     let error = dial(&address, &dialer(client_key()), HANG_TIMEOUT).await.unwrap_err();
-    assert_eq!((error.code, is_broken_path(&error)), (ErrorCode::Unreachable, false));
+    assert_eq!(
+        (error.code, error.is(ErrorCause::BrokenPath)),
+        (ErrorCode::Unreachable, false)
+    );
 }
 
 #[gabion_simulated_kernel::test]

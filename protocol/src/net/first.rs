@@ -17,8 +17,8 @@ use tokio::net::{TcpSocket, TcpStream, lookup_host};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
-use super::liveness::{broken_path, is_loopback, segments};
-use crate::error::{ErrorCode, WireError};
+use super::liveness::{is_loopback, segments};
+use crate::error::{ErrorCause, ErrorCode, WireError};
 use crate::keys::Role;
 
 /// The longest wait for an attempt before the next one begins as well.
@@ -67,7 +67,7 @@ pub(super) async fn connect(
         }
         let message = format!("cannot connect to {role} at {host}: {error}");
         match error.kind() {
-            TimedOut | HostUnreachable | NetworkUnreachable => broken_path(message),
+            TimedOut | HostUnreachable | NetworkUnreachable => WireError::caused(ErrorCause::BrokenPath, message),
             _ => WireError::new(ErrorCode::Unreachable, message),
         }
     })

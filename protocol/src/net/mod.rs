@@ -41,7 +41,7 @@ pub use handshake::{
 pub(crate) use handshake::{dial_full_size_observed, dial_observed};
 pub use lanes::{LANES_MAX, Lanes};
 pub use listener::{Accepting, lengthen_queue, next_socket};
-pub use liveness::{Gauge, PathStats, is_broken_path, names_loopback};
+pub use liveness::{Gauge, PathStats, names_loopback};
 #[doc(hidden)]
 pub use reader::read_frames;
 pub use relay::RelayRequest;

@@ -11,8 +11,9 @@ use super::link::{Link, PROBE_BYTES, Probe};
 use super::monitor::{PathMonitor, measure};
 use super::observation::Fault;
 use crate::Feature;
+use crate::error::ErrorCause;
 use crate::frame::Kind;
-use crate::net::{Connection, Dialing, is_broken_path, timeout_for};
+use crate::net::{Connection, Dialing, timeout_for};
 use crate::process::monotonic;
 
 /// Time between two probes of a link.
@@ -45,7 +46,7 @@ impl PathMonitor {
                 Ok(Ok(connection)) if connection.peer().introduction.level >= Feature::Paths.level() => {
                     probe(&connection, request, &mut repeated).await
                 }
-                Ok(Err(error)) if is_broken_path(&error) => Probe::Cut,
+                Ok(Err(error)) if error.is(ErrorCause::BrokenPath) => Probe::Cut,
                 Ok(Ok(_)) | Err(_) => Probe::Inconclusive,
                 Ok(Err(_)) => {
                     // The master is down or refuses this one, and logs each refusal.

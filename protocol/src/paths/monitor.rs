@@ -15,14 +15,13 @@ use super::link::{Link, LinkMeter};
 use super::observation::{Fault, Observation, Remote};
 use super::probe::PathTest;
 use super::table::PeerTable;
-use crate::error::{ErrorCode, WireError};
+use crate::error::{ErrorCause, ErrorCode, WireError};
 use crate::frame::Kind;
 use crate::ids::ServerId;
 use crate::messages::data::Request;
 use crate::messages::master::ServerAccess;
 use crate::net::{
-    Connection, Dialer, Gauge, Observer, PathStats, Progress, dial_full_size_observed, dial_observed, is_broken_path,
-    names_loopback,
+    Connection, Dialer, Gauge, Observer, PathStats, Progress, dial_full_size_observed, dial_observed, names_loopback,
 };
 use crate::process::monotonic;
 
@@ -275,7 +274,7 @@ impl PathMonitor {
         }
         let fault = match result {
             Ok(traffic) => traffic.fault_of_test(),
-            Err(error) if is_broken_path(&error) || has_failed.load(Ordering::Relaxed) => Some(Fault::Broken),
+            Err(error) if error.is(ErrorCause::BrokenPath) || has_failed.load(Ordering::Relaxed) => Some(Fault::Broken),
             // A server that is busy, or that refuses the ticket, proves nothing about the path.
             Err(_) => return,
         };
@@ -309,7 +308,7 @@ async fn send_burst(
     let traffic = traffic(&PathStats::default(), &test.stats().unwrap_or_default());
     tracing::debug!(to, ?traffic, "tested a network path");
     match answer {
-        Err(error) if is_broken_path(&error) && traffic.is_stalled_by_loss() => Ok(traffic),
+        Err(error) if error.is(ErrorCause::BrokenPath) && traffic.is_stalled_by_loss() => Ok(traffic),
         Err(error) if error.code != ErrorCode::Timeout || traffic.fault_of_test().is_none() => Err(error),
         _ => Ok(traffic),
     }

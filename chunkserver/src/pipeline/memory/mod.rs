@@ -9,8 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use gabion_protocol::messages::data::deferral;
-use gabion_protocol::{ChunkId, ErrorCode, WireError};
+use gabion_protocol::{ChunkId, ErrorCause, ErrorCode, WireError};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -106,7 +105,7 @@ impl WriteMemory {
             .count()
     }
 
-    /// Reserves memory for a small chunk, or returns a [`deferral`].
+    /// Reserves memory for a small chunk, or fails with [`ErrorCause::Deferred`].
     pub(super) fn reserve(self: &Arc<Self>, share: &MemoryShare, bytes: u64) -> Result<Reserved, WireError> {
         let claim = Claim::small_chunk(share.0, bytes).on_account(Account::current());
         if !self.state.lock().ledger.try_take(claim) {
@@ -119,7 +118,7 @@ impl WriteMemory {
     /// Waits at most `wait` for a window of up to `bytes` for `chunk`.
     ///
     /// # Errors
-    /// A [`deferral`] if the stream's turn will come, and otherwise [`ErrorCode::Busy`].
+    /// [`ErrorCause::Deferred`] if the stream's turn will come, and otherwise [`ErrorCode::Busy`].
     pub(super) async fn window(
         self: &Arc<Self>,
         share: &MemoryShare,
@@ -185,7 +184,8 @@ impl WriteMemory {
 }
 
 fn in_use() -> WireError {
-    deferral("the chunkserver is busy with other writes").help("try again when they have finished")
+    WireError::caused(ErrorCause::Deferred, "the chunkserver is busy with other writes")
+        .help("try again when they have finished")
 }
 
 impl State {
@@ -237,7 +237,6 @@ impl Drop for Reserved {
 
 #[cfg(test)]
 mod tests {
-    use gabion_protocol::messages::data::is_deferral;
 
     use super::*;
     use crate::storage::testing::chunk;
@@ -249,11 +248,11 @@ mod tests {
         let ask = |number| memory.window(&share, chunk(number), 4 << 20, Duration::from_secs(1));
         let (first, second) = (ask(1).await.unwrap(), ask(2).await.unwrap());
         assert!(!first.wanted.is_cancelled());
-        assert!(is_deferral(&ask(3).await.unwrap_err()) && first.wanted.is_cancelled());
+        assert!(ask(3).await.unwrap_err().is(ErrorCause::Deferred) && first.wanted.is_cancelled());
         tokio::time::sleep(STUCK).await;
-        assert!(!is_deferral(&ask(3).await.unwrap_err()));
+        assert!(!ask(3).await.unwrap_err().is(ErrorCause::Deferred));
         second.mark_active();
-        assert!(is_deferral(&ask(3).await.unwrap_err()));
+        assert!(ask(3).await.unwrap_err().is(ErrorCause::Deferred));
         let (third, ()) = tokio::join!(ask(3), async { drop(first) });
         drop((second, third.unwrap()));
         assert_eq!((memory.free(), memory.queue_length()), (16 << 20, 0));

@@ -11,9 +11,9 @@ use gabion_protocol::frame::Kind;
 use gabion_protocol::ids::ServerId;
 use gabion_protocol::messages::data::{Request, Response};
 use gabion_protocol::messages::master::Replica;
-use gabion_protocol::net::{Connection, is_broken_path, names_loopback, timeout_for};
+use gabion_protocol::net::{Connection, names_loopback, timeout_for};
 use gabion_protocol::paths::{PathTest, comparison, outlier};
-use gabion_protocol::{ErrorCode, Feature, WireError};
+use gabion_protocol::{ErrorCause, ErrorCode, Feature, WireError};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::Servers;
@@ -99,7 +99,7 @@ impl Servers {
                 Either::Left((Err(_), new)) => new.await,
                 // A full server or a congested link may admit no new connection, while the usual one still works.
                 Either::Right((Err(error), usual))
-                    if error.code != ErrorCode::Unreachable || is_broken_path(&error) =>
+                    if error.code != ErrorCode::Unreachable || error.is(ErrorCause::BrokenPath) =>
                 {
                     usual.await
                 }

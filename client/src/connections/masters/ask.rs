@@ -8,8 +8,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use gabion_protocol::busy_time::BusyTime;
 use gabion_protocol::messages::master::{Admin, Call, CallRules, Purpose, Response};
-use gabion_protocol::net::is_broken_path;
-use gabion_protocol::{Action, ErrorCode, WireError};
+use gabion_protocol::{Action, ErrorCause, ErrorCode, WireError};
 
 use super::endpoint::Endpoint;
 use super::in_doubt::InDoubt;
@@ -367,7 +366,7 @@ impl<'a> PendingRequest<'a> {
             }
             (code, _) if can_retry_elsewhere(code) => {
                 match code {
-                    ErrorCode::Unreachable if !is_broken_path(error) => self.route.unreachable(position),
+                    ErrorCode::Unreachable if !error.is(ErrorCause::BrokenPath) => self.route.unreachable(position),
                     _ => self.route.failed(position),
                 }
                 self.asks_now = true;
@@ -375,7 +374,7 @@ impl<'a> PendingRequest<'a> {
             }
             (ErrorCode::Busy, Action::Retry { after_ms }) => {
                 self.route.failed(position);
-                if error.is_overloaded() {
+                if error.is(ErrorCause::Overloaded) {
                     self.wait_for_overloaded(position);
                 }
                 let jitter = fastrand::u64(..u64::from(after_ms.max(10)));
@@ -433,7 +432,7 @@ impl<'a> PendingRequest<'a> {
         }
         // A leader with outdated metadata answers as if there were no leader, so that clients try other masters. It
         // may have been asked again a moment ago, which does not make it silent.
-        if let Some(error) = last_words.find(|error| error.is_outdated_leader()) {
+        if let Some(error) = last_words.find(|error| error.is(ErrorCause::OutdatedLeader)) {
             return self.with_tried(error.clone(), &endpoints);
         }
         if let Some((leader, busy)) = self.silent_leader(&endpoints) {

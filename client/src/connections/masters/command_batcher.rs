@@ -11,7 +11,7 @@ use gabion_protocol::batcher::{BatchItem, Batcher, SendBatch};
 use gabion_protocol::limits::{MESSAGE_BYTES_MAX, REPLY_SLOTS};
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{Call, CommandCall, Response};
-use gabion_protocol::{Action, ErrorCode, Feature, WireError};
+use gabion_protocol::{Action, ErrorCause, ErrorCode, Feature, WireError};
 use tokio::sync::oneshot;
 
 use super::in_doubt::{InDoubt, says_nothing};
@@ -130,7 +130,7 @@ impl Masters {
             if answer.as_ref().is_err_and(|error| says_nothing(error.code)) {
                 doubts.add();
             }
-            if answer.as_ref().is_err_and(WireError::is_overloaded) {
+            if answer.as_ref().is_err_and(|error| error.is(ErrorCause::Overloaded)) {
                 self.overload.note();
             }
             // A caller that has given up does not receive its answer.

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use gabion_protocol::WireError;
-use gabion_protocol::net::{Connection, Dialer, Dialing, Progress, dial_early, dial_relayed, is_broken_path};
+use gabion_protocol::net::{Connection, Dialer, Dialing, Progress, dial_early, dial_relayed};
 use gabion_protocol::paths::Reach;
 use gabion_protocol::process::monotonic;
+use gabion_protocol::{ErrorCause, WireError};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -168,7 +168,7 @@ impl MasterLink {
         let (link, dialer) = (Arc::clone(self), dialer.clone());
         Box::pin(async move {
             let direct = dial_early(&link.address, &dialer, DIAL, observer).await;
-            let direct = direct.inspect_err(|error| link.reach.lock().is_broken |= is_broken_path(error))?;
+            let direct = direct.inspect_err(|error| link.reach.lock().is_broken |= error.is(ErrorCause::BrokenPath))?;
             link.relayed.send_if_modified(|relayed| relayed.take().is_some());
             Ok(direct)
         })

@@ -19,10 +19,10 @@ use gabion_protocol::checksum::{block_crcs, first_bad_block};
 use gabion_protocol::frame::Kind;
 use gabion_protocol::ids::ServerId;
 use gabion_protocol::limits::{BLOCK_BYTES, SMALL_CHUNK_BYTES};
-use gabion_protocol::messages::data::{Request, Response, is_deferral};
+use gabion_protocol::messages::data::{Request, Response};
 use gabion_protocol::messages::master::{Direction, Extent, FailureReport, Replica};
 use gabion_protocol::net::timeout_for;
-use gabion_protocol::{Action, ErrorCode, Feature, WireError};
+use gabion_protocol::{Action, ErrorCause, ErrorCode, Feature, WireError};
 
 use super::locate::is_hole;
 use super::{Distrust, FileReader, PIECE_BYTES, Piece};
@@ -260,7 +260,7 @@ impl<'a> Fetch<'a> {
                     Err(refusal) => {
                         silent.retain(|asked| *asked != server);
                         match deferrable.iter().position(|replica| replica.server == server) {
-                            Some(position) if is_deferral(&refusal) => {
+                            Some(position) if refusal.is(ErrorCause::Deferred) => {
                                 let better = waiting.iter().take_while(|other| deferrable.contains(other)).count();
                                 waiting.insert(better, deferrable.remove(position));
                             }

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use gabion_protocol::messages::data::is_deferral;
 use gabion_protocol::messages::master::{Direction, FailureReport};
-use gabion_protocol::{Action, ErrorCode};
+use gabion_protocol::{Action, ErrorCause, ErrorCode};
 
 use super::chain::{Chain, Failure, is_no_answer};
 use super::tried::Tried;
@@ -71,7 +70,7 @@ impl Attempts {
     /// # Errors
     /// The reason to stop: `failure` is final, the chunkservers stay full, or there was no progress for [`crate::Config::wait`].
     pub(super) async fn failed(&mut self, chain: &Chain<'_>, failure: Failure, stored: u64) -> Result<(), Error> {
-        if is_deferral(&failure.error) {
+        if failure.error.is(ErrorCause::Deferred) {
             self.deferred(chain).await;
             return Ok(());
         }

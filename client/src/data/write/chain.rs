@@ -9,7 +9,7 @@ use gabion_protocol::ids::{Ino, ServerId};
 use gabion_protocol::messages::data::{self, WriteSpec};
 use gabion_protocol::messages::master::{ChunkGrant, Seal};
 use gabion_protocol::net::{Connection, timeout_for};
-use gabion_protocol::{ErrorCode, WireError};
+use gabion_protocol::{ErrorCause, ErrorCode, WireError};
 
 use crate::Error;
 
@@ -216,7 +216,7 @@ impl<'a> Chain<'a> {
                 self.client.test_speed_if_late(&self.servers, took);
                 Ok(value)
             }
-            Err(error) if data::is_deferral(&error) => Err(Failure::of(error)),
+            Err(error) if error.is(ErrorCause::Deferred) => Err(Failure::of(error)),
             // Each chunkserver that passed the error up the chain has added a line.
             Err(error) => Err(self.blame(error.tried.len(), error, probing).await),
         }

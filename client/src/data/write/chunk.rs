@@ -15,9 +15,9 @@ use gabion_protocol::frame::{Frame, Kind};
 use gabion_protocol::hint::{Origin, Position};
 use gabion_protocol::ids::{ChunkId, Ino, UploadGeneration};
 use gabion_protocol::limits::PACKET_BYTES;
-use gabion_protocol::messages::data::{FromServer, Notice, Request, Response, ToServer, is_deferral};
+use gabion_protocol::messages::data::{FromServer, Notice, Request, Response, ToServer};
 use gabion_protocol::messages::master::{RecordPosition, Seal, SignedAppend};
-use gabion_protocol::{Action, ErrorCode, WireError};
+use gabion_protocol::{Action, ErrorCause, ErrorCode, WireError};
 use tokio_util::sync::CancellationToken;
 
 use super::admission::{Admission, OpenStream, lost, read};
@@ -92,7 +92,7 @@ pub(super) async fn put_large(
                 failure
             }
         };
-        if predecessor.is_none() && is_deferral(&failure.error) {
+        if predecessor.is_none() && failure.error.is(ErrorCause::Deferred) {
             admission.deferred(&chain, &mut feed, &mut attempts).await;
             feed.rewind();
             continue;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use gabion_protocol::error::WireError;
+use gabion_protocol::error::{ErrorCause, WireError};
 use gabion_protocol::health::checks::MASTERS_BEHIND;
 use gabion_protocol::health::{RecoveryFacts, describe_overruled};
 use gabion_protocol::ids::Timeline;
@@ -26,7 +26,7 @@ impl Master {
     /// which still list it go on to the restored masters.
     ///
     /// # Errors
-    /// [`WireError::outdated_leader`], after which clients try other masters.
+    /// [`ErrorCause::OutdatedLeader`], after which clients try other masters.
     pub(in crate::server) fn check_not_behind(&self, call: &Call) -> Result<(), WireError> {
         let Some((own, theirs)) = self.overruled() else {
             return Ok(());
@@ -47,7 +47,7 @@ impl Master {
         if !is_refused {
             return Ok(());
         }
-        let error = WireError::outdated_leader(describe_overruled(own, theirs));
+        let error = WireError::caused(ErrorCause::OutdatedLeader, describe_overruled(own, theirs));
         Err(error.help(format!(
             "run `gabion admin health --detail`, and follow the advice for {}",
             MASTERS_BEHIND.code

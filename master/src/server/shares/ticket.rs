@@ -7,7 +7,7 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use gabion_protocol::busy_time::{Busy, BusyTime};
-use gabion_protocol::error::{ErrorCode, WireError};
+use gabion_protocol::error::{ErrorCause, ErrorCode, WireError};
 use gabion_protocol::keys::{Identity, Role};
 use gabion_protocol::limits::HOLDERS_MAX;
 use gabion_protocol::messages::Answer;
@@ -190,8 +190,11 @@ impl Shares {
 
 /// Returns the error for a request that was not carried out because its key has too much work waiting.
 pub(crate) fn overloaded() -> WireError {
-    WireError::overloaded("the cluster is busy, and this key has more requests waiting than its share allows")
-        .help("run fewer jobs at once, or allow more time with --wait")
+    WireError::caused(
+        ErrorCause::Overloaded,
+        "the cluster is busy, and this key has more requests waiting than its share allows",
+    )
+    .help("run fewer jobs at once, or allow more time with --wait")
 }
 
 /// The peer of one connection.
@@ -289,7 +292,8 @@ impl Ticket {
         let Some(delay) = self.shares.limits.lock().pace(name, requests, monotonic()) else {
             self.load.lock().refused += requests;
             let message = format!("an operator has limited key {name} to {}", self.limit);
-            return Err(WireError::overloaded(message).help("run fewer jobs at once, or allow more time with --wait"));
+            return Err(WireError::caused(ErrorCause::Overloaded, message)
+                .help("run fewer jobs at once, or allow more time with --wait"));
         };
         if !delay.is_zero() {
             self.load.lock().wait_us += micros(delay) * requests;

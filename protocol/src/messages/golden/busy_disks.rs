@@ -3,10 +3,9 @@
 use super::chunks::write_spec;
 use super::samples::token;
 use crate::ids::{Incarnation, ServerId};
-use crate::messages::data::{FromServer, Notice, Request, deferral, is_deferral};
+use crate::messages::data::{FromServer, Notice, Request};
+use crate::messages::encode;
 use crate::messages::master::{ChunkserverCall, DiskSpeed, DiskSpeedReport, Response};
-use crate::messages::{decode, encode};
-use crate::{ErrorCode, WireError};
 
 #[test]
 fn queued_writes() {
@@ -22,8 +21,6 @@ fn queued_writes() {
     );
     let notices = [Notice::DiskBusy, Notice::DiskSlow, Notice::MemoryWanted];
     assert_eq!(encode(&notices.map(FromServer::Notice)), [3, 0, 3, 1, 3, 2]);
-    assert!(is_deferral(&decode(&encode(&deferral("a"))).unwrap()));
-    assert!(!is_deferral(&WireError::new(ErrorCode::Busy, "a")));
 }
 
 #[test]

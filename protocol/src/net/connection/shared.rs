@@ -11,9 +11,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::ends::Peer;
 use super::times::Stopwatches;
-use crate::error::{ErrorCode, WireError};
+use crate::error::{ErrorCause, ErrorCode, WireError};
 use crate::frame::{Frame, Kind};
-use crate::net::liveness::{Gauge, Prober, broken_path};
+use crate::net::liveness::{Gauge, Prober};
 use crate::net::writer::Outgoing;
 
 pub(super) enum Slot {
@@ -53,7 +53,10 @@ impl Shared {
             return WireError::clone(refusal);
         }
         match self.gauge.is_broken() {
-            true => broken_path(format!("the network stopped delivering data to {}", self.peer)),
+            true => WireError::caused(
+                ErrorCause::BrokenPath,
+                format!("the network stopped delivering data to {}", self.peer),
+            ),
             false => WireError::new(
                 ErrorCode::Unreachable,
                 format!("the connection to {} was closed", self.peer),

@@ -11,25 +11,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::judge::{PathStats, Sample};
 use super::kernel;
-use crate::error::{Action, ErrorCode, WireError};
 
 /// How long figures are reused before the kernel is asked again.
 const FRESH: Duration = Duration::from_millis(100);
-/// This action marks the error of a broken path. Such errors travel along a chain, and released peers could decode neither a new
-/// field nor a new code. Only the difference from the default pause of [`ErrorCode::Unreachable`] matters, which is 20 ms.
-const AFTER_BROKEN_PATH: Action = Action::Retry { after_ms: 30 };
-
-/// Returns the error for a peer whose machine does not answer.
-pub(in crate::net) fn broken_path(message: String) -> WireError {
-    WireError::new(ErrorCode::Unreachable, message).action(AFTER_BROKEN_PATH)
-}
-
-/// Returns whether `error` means that the network did not deliver. A peer that is busy, or that has refused or closed the
-/// connection, causes other errors.
-#[must_use]
-pub fn is_broken_path(error: &WireError) -> bool {
-    (error.code, error.action) == (ErrorCode::Unreachable, AFTER_BROKEN_PATH)
-}
 
 /// Returns whether `address` is reached without any network that could fail.
 pub(in crate::net) fn is_loopback(address: SocketAddr) -> bool {

@@ -9,7 +9,7 @@ mod kernel;
 pub(super) mod segments;
 mod watchdog;
 
-pub use gauge::{Gauge, is_broken_path, names_loopback};
-pub(super) use gauge::{broken_path, is_loopback};
+pub(super) use gauge::is_loopback;
+pub use gauge::{Gauge, names_loopback};
 pub use judge::PathStats;
 pub(super) use watchdog::{Prober, STALL, Watchdog};

@@ -1,0 +1,10 @@
+//! The encodings of the types whose bytes differ from their fields **[format]**.
+//!
+//! Postcard identifies a field by its position, so these types could not get new fields on the wire. Their bytes are permanent, because
+//! logs, stored replies and the journals of mounts contain them. Only this module knows where a later field is encoded.
+//!
+//! | module | field | encoded as |
+//! |---|---|---|
+//! | [`causes`] | the cause of an error | its code together with its retry delay |
+
+mod causes;
