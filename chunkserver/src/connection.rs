@@ -14,7 +14,7 @@ use gabion_protocol::frame::{Frame, Kind};
 use gabion_protocol::keys::Role;
 use gabion_protocol::limits::STREAMS_PER_CONNECTION_MAX;
 use gabion_protocol::messages::data::{ReplicaCheck, ReplicaRecord, Request, Response};
-use gabion_protocol::messages::{Answer, encode};
+use gabion_protocol::messages::{Answer, decode, encode};
 use gabion_protocol::net::{Connection, Incoming, Outgoing};
 use gabion_protocol::token::{Grant, Mode, Token};
 use gabion_protocol::{ErrorCause, ErrorCode, WireError};
@@ -141,7 +141,7 @@ impl ConnectionHandler {
     /// [`ErrorCode::Protocol`] if it does not decode, if there are too many requests at a time, or if its stream exists already.
     /// [`ErrorCode::BadToken`] if it needs a valid ticket.
     fn request(&mut self, frame: Frame) -> Result<(), WireError> {
-        let request = Request::decode(&frame.message).map_err(|error| broken(&error.to_string()))?;
+        let request: Request = decode(&frame.message).map_err(|error| broken(&error.to_string()))?;
         // The protocol's limit is the same for the peer: one that exceeds it breaks the protocol.
         let room = Arc::clone(&self.room)
             .try_acquire_owned()

@@ -231,9 +231,7 @@ impl Pipeline {
         };
         let exchange = async {
             let mut stream = connection.open_stream(ACKS_MAX)?;
-            stream
-                .send(Kind::DataRequest, &request.with_hints(), Bytes::new())
-                .await?;
+            stream.send(Kind::DataRequest, &request, Bytes::new()).await?;
             let answer = stream.receive().await.ok_or_else(gone)?;
             match decode::<Answer<Response>>(&answer.message) {
                 Ok(Ok(Response::Opened { window_bytes })) => Ok((stream, u64::from(window_bytes), lane)),

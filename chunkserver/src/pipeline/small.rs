@@ -193,8 +193,7 @@ impl Pipeline {
             Err(error) => return Some((server, vec![Err(error); chunks.len()])),
         };
         let call = async |request: Request, payload: Bytes| {
-            let message = request.with_hints();
-            let call = connection.call(Kind::DataRequest, &message, payload, wait);
+            let call = connection.call(Kind::DataRequest, &request, payload, wait);
             let answer = timeout_at(deadline, call).await.unwrap_or_else(|_| Err(late()));
             let answer = answer.inspect_err(|error| self.peers.drop_timed_out(server, &connection, error));
             answer.map(|(response, _)| response)

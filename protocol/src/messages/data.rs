@@ -4,8 +4,6 @@
 //! [`FromServer`] frames flow up on the same stream id until `Sealed`, `Failed` or an abort. Everything else is one
 //! request and one answer.
 
-mod hints;
-
 use serde::{Deserialize, Serialize};
 
 use crate::error::WireError;
@@ -41,7 +39,7 @@ pub struct WriteSpec {
     pub file_offset: u64,
     /// The most bytes that the chunk may take.
     pub bytes_max: u64,
-    /// What is stored beside the chunk for salvage. It is not encoded here, but travels in [`Request::Hints`].
+    /// What is stored beside the chunk for salvage.
     #[serde(skip)]
     pub hint: Hint,
 }
@@ -59,6 +57,7 @@ pub struct SmallChunk {
 
 /// A request to a chunkserver, answered with `Result<`[`Response`]`, WireError>`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub enum Request {
     /// Opens a write stream along the chain; answered with [`Response::Opened`] when every hop is ready.
     OpenWrite(WriteSpec),
@@ -124,8 +123,8 @@ pub enum Request {
         /// About how many records the page may have.
         limit: u32,
     },
-    /// The hints for the chunks of a write request, which follows in the same message. It is sent only once the cluster has
-    /// [`crate::Feature::Hints`]. See [`Request::with_hints`] and [`Request::decode`].
+    /// Part of the encoding of [`WriteSpec::hint`], and not a request of its own.
+    #[doc(hidden)]
     Hints(Vec<Hint>),
     /// As [`Self::Describe`], but answered with [`Response::Replica`], which includes the hint. Servers know it from
     /// [`crate::Feature::Hints`] on.

@@ -205,7 +205,7 @@ proptest! {
     fn any_bytes_decode_or_fail(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
         let _ = decode::<master::Request>(&bytes);
         let _ = decode::<Answer<master::Response>>(&bytes);
-        let _ = data::Request::decode(&bytes);
+        let _ = decode::<data::Request>(&bytes);
         let _ = decode::<Answer<data::Response>>(&bytes);
         let _ = decode::<data::ToServer>(&bytes);
         let _ = decode::<data::FromServer>(&bytes);

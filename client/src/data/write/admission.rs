@@ -196,9 +196,7 @@ impl OpenStream {
         };
         let stream = &mut open.stream;
         let _waiting = stream.connection().stopwatches().busy.begin();
-        stream
-            .send(Kind::DataRequest, &request.with_hints(), Bytes::new())
-            .await?;
+        stream.send(Kind::DataRequest, &request, Bytes::new()).await?;
         stream.connection().welcomed().await?;
         let frame = stream.receive().await.ok_or_else(lost)?;
         let Response::Opened { window_bytes } = read::<Answer<Response>>(&frame)?? else {

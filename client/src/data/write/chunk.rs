@@ -427,8 +427,7 @@ pub(super) async fn push_record(
         };
         let connection = chain.connect().await?;
         let wait = request_timeout(chain.client.config.wait);
-        let message = request.with_hints();
-        let call = connection.timed_call(Kind::DataRequest, &message, packet.bytes.clone(), wait);
+        let call = connection.timed_call(Kind::DataRequest, &request, packet.bytes.clone(), wait);
         match call.await?.0 {
             Response::Appended { chunk, place } => Ok((chunk, place)),
             _ => Err(misunderstood()),

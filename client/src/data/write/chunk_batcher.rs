@@ -62,8 +62,7 @@ async fn write_one(
 ) -> Result<(u64, u32), WireError> {
     let SmallChunk { spec, crcs, .. } = chunk;
     let request = Request::PutSmall { spec, crcs };
-    let message = request.with_hints();
-    let call = connection.timed_call(Kind::DataRequest, &message, bytes, wait);
+    let call = connection.timed_call(Kind::DataRequest, &request, bytes, wait);
     match call.await?.0 {
         Response::Sealed { length, crc } => Ok((length, crc)),
         _ => Err(unexpected_from_chunkserver()),
@@ -94,8 +93,7 @@ async fn write_batch(connection: Connection, mut batch: Vec<WaitingChunk>, wait:
         replies.push(reply);
     }
     let request = Request::PutEach(chunks);
-    let message = request.with_hints();
-    let call = connection.timed_call(Kind::DataRequest, &message, payload.freeze(), wait);
+    let call = connection.timed_call(Kind::DataRequest, &request, payload.freeze(), wait);
     let Some(answer) = while_awaited(&mut replies, call).await else {
         return;
     };

@@ -6,5 +6,7 @@
 //! | module | field | encoded as |
 //! |---|---|---|
 //! | [`causes`] | the cause of an error | its code together with its retry delay |
+//! | [`hints`] | the salvage hint of a chunk | a list in front of the write request |
 
 mod causes;
+mod hints;

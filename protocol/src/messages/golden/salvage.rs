@@ -118,7 +118,7 @@ pub(super) fn hints() -> Vec<String> {
         accesses: Vec::new(),
         hint: Hint::default(),
     };
-    let write = encode(&hinted(&[&[], &[7]]).with_hints());
+    let write = encode(&hinted(&[&[], &[7]]));
     let mut all = vec![format!("data request {}", hex(&write))];
     all.extend(lines(
         "data request",
@@ -135,11 +135,11 @@ pub(super) fn hints() -> Vec<String> {
 #[test]
 fn each_chunk_gets_its_own_hint_and_a_request_without_hints_keeps_its_bytes() {
     let (plain, request) = (hinted(&[&[], &[]]), hinted(&[&[], &[7]]));
-    assert_eq!(encode(&plain.with_hints()), encode(&plain));
+    assert_eq!(encode(&plain)[0], 7, "the number of `PutEach`");
     for request in [plain.clone(), request] {
-        let bytes = encode(&request.with_hints());
-        assert_eq!(data::Request::decode(&bytes), Ok(request));
+        let bytes = encode(&request);
+        assert_eq!(decode(&bytes), Ok(request));
     }
     let too_few = (data::Request::Hints(vec![Hint::default()]), plain);
-    assert!(data::Request::decode(&encode(&too_few)).is_err());
+    assert!(decode::<data::Request>(&encode(&too_few)).is_err());
 }
