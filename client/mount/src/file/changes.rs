@@ -8,6 +8,7 @@ use gabion_protocol::messages::master::MutationTimes;
 
 /// The masters' answer to a batch that they have committed, or their future answer to one that is queued.
 #[derive(Debug)]
+#[allow(clippy::large_enum_variant, reason = "the large variant is the usual one")]
 pub(super) enum Stored {
     Ranges(Metadata),
     Appended(Range<u64>),

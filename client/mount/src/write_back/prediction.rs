@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use gabion_client::{
-    AttributeChange, AttributeUpdate, Attributes, ChangeOptions, Entry, EntryKind, FsPath, Ino, Metadata, Precondition,
+    AttributeChange, AttributeUpdate, ChangeOptions, Entry, EntryKind, FsPath, Ino, Metadata, Precondition,
     QueuedChange, RangeWrite,
 };
 use gabion_protocol::checksum::{self, RunningCrc};
@@ -400,13 +400,10 @@ impl Tree {
             changed: now,
         };
         let mut metadata = Metadata {
-            entry,
-            generation: 0,
             changed_ms: now.ms(),
-            parent: None,
-            attributes: Attributes::default(),
+            posix: Some(stat),
+            ..Metadata::new(entry)
         };
-        metadata.set_posix(&stat);
         let kind = match metadata.entry.kind {
             EntryKind::File => NewEntry::File,
             EntryKind::Directory => NewEntry::Directory,
@@ -530,9 +527,11 @@ fn set_attributes(metadata: &mut Metadata, update: &AttributeUpdate, times: Muta
 
 /// Changes the link count or the times in `metadata`, and sets its change time to `now`.
 fn change_stat(metadata: &mut Metadata, now: FileTime, change: impl FnOnce(&mut PosixStat)) {
-    let mut stat = metadata.posix().expect("the tree takes only inodes with exact times");
-    change(&mut stat);
+    let stat = metadata
+        .posix
+        .as_mut()
+        .expect("the tree takes only inodes with exact times");
+    change(stat);
     stat.changed = now;
     (metadata.entry.modified_ms, metadata.changed_ms) = (stat.modified.ms(), now.ms());
-    metadata.set_posix(&stat);
 }

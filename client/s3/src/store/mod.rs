@@ -242,11 +242,13 @@ impl Bucket {
                 return Ok(None);
             };
             if found.entry.ino == status.entry.ino {
-                let is_hidden = |(name, _): &(String, Vec<u8>)| name.contains('\0');
+                let hidden = status.attributes.extended.into_iter();
                 found
                     .attributes
                     .extended
-                    .extend(status.attributes.extended.into_iter().filter(is_hidden));
+                    .extend(hidden.filter(|(name, _)| name.contains('\0')));
+                (found.revision, found.posix, found.path_revisions) =
+                    (status.revision, status.posix, status.path_revisions);
                 return Ok(Some(found));
             }
         }

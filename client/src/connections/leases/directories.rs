@@ -304,31 +304,12 @@ impl Directories {
 
 #[cfg(test)]
 mod tests {
-    use gabion_protocol::messages::master::{Attributes, Entry, EntryKind};
+    use gabion_protocol::messages::master::Entry;
 
     use super::*;
 
     fn directory(ino: Ino) -> Metadata {
-        let entry = Entry {
-            name: "d".to_owned(),
-            ino,
-            kind: EntryKind::Directory,
-            length: 0,
-            crc: 0,
-            replicas: 0,
-            chunk_bytes: 0,
-            children: 0,
-            mode: 0o755,
-            modified_ms: 0,
-            degraded: false,
-        };
-        Metadata {
-            entry,
-            generation: 0,
-            changed_ms: 0,
-            parent: None,
-            attributes: Attributes::default(),
-        }
+        Metadata::new(Entry::directory("d".to_owned(), ino, 0o755))
     }
 
     #[test]

@@ -151,11 +151,12 @@ fn reading(
 
 /// Refuses a filter with too many names: each is compared with each attribute of each entry.
 pub(super) fn check_filter(filter: &AttributeFilter) -> Result<(), WireError> {
-    match filter {
-        AttributeFilter::Named(names) if names.len() > ATTRIBUTE_NAMES_MAX => {
-            let (asked, limit) = (names.len() as u64, ATTRIBUTE_NAMES_MAX as u64);
-            Err(Refusal::TooMany { asked, limit }.to_wire("cannot read attributes by name"))
-        }
-        _ => Ok(()),
+    let (asked, limit) = (
+        (filter.names().len() + filter.fields().len()) as u64,
+        ATTRIBUTE_NAMES_MAX as u64,
+    );
+    match asked > limit {
+        true => Err(Refusal::TooMany { asked, limit }.to_wire("cannot read attributes by name")),
+        false => Ok(()),
     }
 }

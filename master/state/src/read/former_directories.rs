@@ -115,27 +115,25 @@ pub fn list(
 
 /// Describes a directory of which only the mode and the attributes are known.
 fn described(path: &FsPath, mode: u32, attributes: key::Attributes) -> Metadata {
+    let entry = Entry {
+        name: path.name().unwrap_or_default().to_owned(),
+        ino: Ino(0),
+        kind: EntryKind::Directory,
+        length: 0,
+        crc: 0,
+        replicas: 0,
+        chunk_bytes: 0,
+        children: 0,
+        mode,
+        modified_ms: 0,
+        degraded: false,
+    };
     Metadata {
-        entry: Entry {
-            name: path.name().unwrap_or_default().to_owned(),
-            ino: Ino(0),
-            kind: EntryKind::Directory,
-            length: 0,
-            crc: 0,
-            replicas: 0,
-            chunk_bytes: 0,
-            children: 0,
-            mode,
-            modified_ms: 0,
-            degraded: false,
-        },
-        generation: 0,
-        changed_ms: 0,
-        parent: None,
         attributes: Attributes {
             owner: attributes.owner,
             group: attributes.group,
             extended: attributes.extended.into_iter().collect(),
         },
+        ..Metadata::new(entry)
     }
 }

@@ -6,8 +6,8 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{LISTED_ATTRIBUTES_BYTES_MAX, SNAPSHOT_DIRECTORY};
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{
-    AttributeFilter, Attributes, Computed, ComputedFields, FileTime, Metadata, MetadataPage, MetadataQuery,
-    MetadataRead, PosixStat, VersionState,
+    AttributeFilter, Attributes, Computed, FileTime, Metadata, MetadataPage, MetadataQuery, MetadataRead, PosixStat,
+    VersionState,
 };
 use gabion_protocol::path::FsPath;
 use gabion_protocol::permissions::is_shown_by_mounts;
@@ -55,20 +55,15 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
         // Like a quota, the versioning of a directory applies to a key that may only use a part of it.
         let settings = inode.versioning().filter(|_| filter.wants(Computed::Versions));
         let shows_settings = settings.is_some() && lookup::level(rows)? >= Feature::OrdinaryVersions.level();
-        let computed = ComputedFields {
-            posix: has_posix.then_some(stat),
-            versions: settings.filter(|_| shows_settings).map(VersionState::Directory),
-            ..ComputedFields::default()
-        };
         return Ok(Metadata {
-            generation: 0,
             changed_ms: entry.modified_ms,
             parent,
-            attributes: Attributes {
-                extended: computed.into_attributes().collect(),
-                ..Attributes::default()
-            },
-            entry,
+            posix: has_posix.then_some(stat),
+            versions: settings
+                .filter(|_| shows_settings)
+                .map(VersionState::Directory)
+                .map(Box::new),
+            ..Metadata::new(entry)
         });
     }
     let total = inode.is_directory().then(|| history::require(rows, &TotalKey(ino), at));
@@ -80,16 +75,15 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
     let has_age = at.is_none() && filter.wants(Computed::Age);
     let has_use = at.is_none() && inode.is_directory() && filter.wants(Computed::DirectoryUse);
     let directory_use = has_use.then(|| arrival::directory_use(rows, (ino, inode), &stored));
-    let wants_ordinary = filter.wants(Computed::Ordinary);
+    let wants_ordinary = *filter == AttributeFilter::All || filter.wants(Computed::Ordinary);
     let of_users = stored.extended.iter().filter(|(name, _)| is_shown_by_mounts(name));
     let are_small =
         of_users.map(|(name, value)| name.len() + value.len()).sum::<usize>() <= LISTED_ATTRIBUTES_BYTES_MAX;
     let wants_users = filter.wants(Computed::UserAttributes);
-    let extended = stored.extended.into_iter().filter(|(name, _)| match filter {
-        _ if wants_users && are_small && is_shown_by_mounts(name) => true,
-        AttributeFilter::None => false,
-        AttributeFilter::Named(names) => names.contains(name) || wants_ordinary && !name.starts_with(HIDDEN_PREFIX),
-        AttributeFilter::All => !name.starts_with(HIDDEN_PREFIX),
+    let extended = stored.extended.into_iter().filter(|(name, _)| {
+        filter.names().contains(name)
+            || wants_ordinary && !name.starts_with(HIDDEN_PREFIX)
+            || wants_users && are_small && is_shown_by_mounts(name)
     });
     let holes = inode.file().map(|content| content.holes);
     let has_stamp = has_posix && inode.is_directory() && at.is_none() && filter.wants(Computed::EntriesStamp);
@@ -98,29 +92,31 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
     let has_stamp = has_stamp && !matches!(key::get(rows, &DelegationKey(ino))?, Some(Delegation::Here { .. }));
     let has_stamp = has_stamp && !backlogs::exist(rows)?;
     let has_revision = filter.wants(Computed::Revision) && lookup::level(rows)? >= Feature::HiddenAttributes.level();
-    let computed = ComputedFields {
-        entries_stamp: has_stamp.then(|| rows.entries_stamp(ino)).flatten(),
-        hole_bytes: holes.filter(|holes| *holes > 0 && filter.wants(Computed::HoleBytes)),
-        posix: has_posix.then_some(stat),
-        versions: match inode.versions.is_some() && filter.wants(Computed::Versions) {
-            true => transfer::export(inode, lookup::now(rows)?),
-            false => None,
-        },
-        revision: has_revision.then(|| revisions::of(rows, ino, inode)).transpose()?,
-        omits_user_attributes: wants_users && !are_small,
-        age: has_age.then(|| arrival::age(rows, inode)).transpose()?,
-        directory_use: directory_use.transpose()?,
-    };
     Ok(Metadata {
+        entry,
         generation: inode.generation,
         changed_ms: stat.changed.ms(),
         parent,
         attributes: Attributes {
             owner: stored.owner,
             group: stored.group,
-            extended: computed.into_attributes().chain(extended).collect(),
+            extended: extended.collect(),
         },
-        entry,
+        path_revisions: Vec::new(),
+        entries_stamp: has_stamp.then(|| rows.entries_stamp(ino)).flatten(),
+        hole_bytes: holes.filter(|_| filter.wants(Computed::HoleBytes)).unwrap_or(0),
+        posix: has_posix.then_some(stat),
+        versions: match inode.versions.is_some() && filter.wants(Computed::Versions) {
+            true => transfer::export(inode, lookup::now(rows)?).map(Box::new),
+            false => None,
+        },
+        revision: has_revision.then(|| revisions::of(rows, ino, inode)).transpose()?,
+        omits_user_attributes: wants_users && !are_small,
+        age: has_age
+            .then(|| arrival::age(rows, inode))
+            .transpose()?
+            .unwrap_or_default(),
+        directory_use: directory_use.transpose()?.unwrap_or_default(),
     })
 }
 
@@ -199,7 +195,7 @@ fn add_path_revisions<'a>(
         directory = dentry.ino;
         revisions.push(dentry.since.0);
     }
-    found.add_path_revisions(&revisions);
+    found.path_revisions = revisions;
     Ok(())
 }
 

@@ -7,6 +7,8 @@
 //! |---|---|---|
 //! | [`causes`] | the cause of an error | its code together with its retry delay |
 //! | [`hints`] | the salvage hint of a chunk | a list in front of the write request |
+//! | [`metadata`] | the computed fields of an entry | extended attributes whose names begin with a NUL |
 
 mod causes;
 mod hints;
+mod metadata;

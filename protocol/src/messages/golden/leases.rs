@@ -5,11 +5,11 @@ use super::*;
 #[rustfmt::skip]
 pub(super) fn leases() -> Vec<String> {
     use master::{
-        Attributes, Call, LeaseChange, LeaseCursor, LeaseEvent, LeaseEvents, LeaseRequest, Leased, Metadata, MetadataPage,
+        Call, LeaseChange, LeaseCursor, LeaseEvent, LeaseEvents, LeaseRequest, Leased, Metadata, MetadataPage,
         QueryFields, ReplyFields, RequestFields, Response, SubscriptionId,
     };
     let start = LeaseCursor { subscription: SubscriptionId(300), position: 7 };
-    let found = Metadata { entry: entry(), generation: 2, changed_ms: 3, parent: None, attributes: Attributes::default() };
+    let found = Metadata { generation: 2, changed_ms: 3, ..Metadata::new(entry()) };
     let mut changes = vec![LeaseChange::Recalled, LeaseChange::Removed("f".to_owned())];
     changes.extend([LeaseChange::Created, LeaseChange::Attributes, LeaseChange::Entry].map(|change| change(Box::new(found.clone()))));
     let events = LeaseEvents { start, events: vec![LeaseEvent { directory: Ino(4), change: LeaseChange::Recalled }], end: 9 };

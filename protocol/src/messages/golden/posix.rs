@@ -5,7 +5,7 @@ use super::*;
 #[rustfmt::skip]
 pub(super) fn posix() -> Vec<String> {
     use master::{
-        Attributes, ChangeOptions, DeviceNumber, Edit, EditAction, FileHandle, FileTime, Metadata, Mutated, Mutation,
+        ChangeOptions, DeviceNumber, Edit, EditAction, FileHandle, FileTime, Metadata, Mutated, Mutation,
         MutationTimes, Op, PosixStat, Response, SharedRange, SpecialFile,
     };
     let [now, modified, accessed] = [(300, 1), (-2, 999_999), (3, 0)].map(|(ms, nanos)| FileTime::new(ms, nanos));
@@ -24,7 +24,7 @@ pub(super) fn posix() -> Vec<String> {
         edit: Edit { base: Ino(8), path: path(), action, options: ChangeOptions::default() },
         times: MutationTimes { now, modified: Some(modified), accessed: Some(accessed) },
     }]));
-    let metadata = Metadata { entry: entry(), generation: 2, changed_ms: 300, parent: None, attributes: Attributes::default() };
+    let metadata = Metadata { generation: 2, changed_ms: 300, ..Metadata::new(entry()) };
     let mutated = Mutated { entry: Some(metadata.clone()), directories: vec![metadata], is_kept_open: true, shared_bytes: 6, is_without_quota: true };
     let stats = kinds.map(|kind| PosixStat { links: 2, special: Some(kind), accessed, modified, changed: now });
     [lines("op", &ops), lines("master response", &[Response::Mutated(Box::new(mutated))]), lines("posix stat", &stats),

@@ -5,7 +5,7 @@ use super::*;
 #[rustfmt::skip]
 pub(super) fn versions() -> Vec<String> {
     use master::{
-        AttributeChange, Attributes, DefaultRetention, EditAction, KeyQuery, ListedVersion, Metadata, MetadataRead, Query, Response,
+        AttributeChange, DefaultRetention, EditAction, KeyQuery, ListedVersion, Metadata, MetadataRead, Query, Response,
         Retention, RetentionMode, RetentionPeriod, VersionAction, VersionChange, VersionId, VersionInfo, VersionPage, VersionState, Versioning,
     };
     let retention = Some(Retention { mode: RetentionMode::Compliance, until_ms: 300 });
@@ -23,7 +23,7 @@ pub(super) fn versions() -> Vec<String> {
     ];
     let listed = ListedVersion { key: "a/".to_owned(), metadata: None, is_latest: true };
     let page = VersionPage { versions: vec![listed], next: Some(master::version_position("a", 9)) };
-    let metadata = Box::new(Metadata { entry: entry(), generation: 2, changed_ms: 3, parent: None, attributes: Attributes::default() });
+    let metadata = Box::new(Metadata { generation: 2, changed_ms: 3, ..Metadata::new(entry()) });
     [
         lines("attribute change", &changes.map(AttributeChange::Versions)),
         lines("edit action", &actions.map(EditAction::Version)),

@@ -53,9 +53,6 @@ pub use admin::space::{
 pub use admin::upgrade::{MasterLevel, UpgradeStatus};
 pub use call_rules::{CallRules, Purpose};
 pub use command::{ClientCommand, Logged, Op, PlacementRequest, Requested, SessionCommand, Stage};
-pub use compat::computed::{Computed, ComputedFields};
-#[allow(deprecated, reason = "these names are released")]
-pub use compat::computed::{ENTRIES_ATTRIBUTE, HOLES_ATTRIBUTE, POSIX_ATTRIBUTE};
 pub use envelope::{
     Call, ChunkserverCall, CommandCall, CommandFields, Envelope, QueryFields, ReplyFields, RequestFields,
 };
@@ -67,7 +64,9 @@ pub use files::edit::{
 };
 pub use files::key_listing::{KeyPage, KeyQuery, ListedKey, ListedVersion, VersionPage};
 pub use files::links::LinkChange;
-pub use files::metadata::{Age, AttributeFilter, DirectoryUse, Metadata, MetadataPage, MetadataQuery, MetadataRead};
+pub use files::metadata::{
+    Age, AttributeFilter, Computed, DirectoryUse, Metadata, MetadataPage, MetadataQuery, MetadataRead,
+};
 pub use files::namespace::{
     ChunkGrant, CopyFiles, Entry, EntryKind, Extent, FileVersion, Located, Page, Seal, UploadOptions,
 };

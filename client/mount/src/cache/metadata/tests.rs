@@ -1,4 +1,4 @@
-use gabion_client::{Attributes, EntryKind, Ino};
+use gabion_client::{EntryKind, Ino};
 use gabion_protocol::messages::master::{FileTime, PosixStat};
 use proptest::prelude::*;
 
@@ -21,14 +21,12 @@ pub(crate) fn file(generation: u32, length: u64) -> Metadata {
         degraded: false,
     };
     let mut file = Metadata {
-        entry,
         generation,
-        changed_ms: 0,
         parent: Some(Ino::ROOT),
-        attributes: Attributes::default(),
+        ..Metadata::new(entry)
     };
     let time = FileTime::from_ms(0);
-    file.set_posix(&PosixStat {
+    file.posix = Some(PosixStat {
         links: 1,
         special: None,
         accessed: time,

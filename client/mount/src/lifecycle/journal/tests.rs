@@ -1,6 +1,6 @@
 use std::os::unix::fs::MetadataExt as _;
 
-use gabion_client::{Attributes, Entry, EntryKind, FsPath, HolderId, Ino, Metadata};
+use gabion_client::{Entry, EntryKind, FsPath, HolderId, Ino, Metadata};
 use gabion_protocol::ClusterId;
 use gabion_protocol::locks::{LockClass, LockRange, LockRanges, LockTarget};
 
@@ -28,7 +28,7 @@ fn sample_records() -> Vec<Record> {
         name: "f".to_owned(), ino: Ino(2), kind: EntryKind::File, length: 3, crc: 4, replicas: 5, chunk_bytes: 6, children: 7,
         mode: 8, modified_ms: 9, degraded: false,
     };
-    let file = Metadata { entry, generation: 1, changed_ms: 2, parent: None, attributes: Attributes::default() };
+    let file = Metadata { generation: 1, changed_ms: 2, ..Metadata::new(entry) };
     let ranges = LockRanges::from_iter([LockRange { start: 1, end: 2, is_exclusive: true }]);
     let held = vec![ParkedLock { owner: 1, handle: 2, pid: 3, users: [4, 5], ranges: ranges.clone(), is_closed: true }];
     let target = LockTarget { file: Ino(2), class: LockClass::Fcntl };

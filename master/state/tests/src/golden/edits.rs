@@ -54,11 +54,10 @@ pub(super) fn all(golden: &mut Golden) {
     };
     golden.client("edit", ClientCommand::Edit(Box::new(edit)));
     let metadata = Metadata {
-        entry: read::entry(&MemoryRows::default(), "f", Ino(2), &changed).unwrap(),
         generation: 3,
         changed_ms: 300,
         parent: Some(Ino::ROOT),
-        attributes: Default::default(),
+        ..Metadata::new(read::entry(&MemoryRows::default(), "f", Ino(2), &changed).unwrap())
     };
     golden.reply("metadata", Ok(Outcome::Metadata(Box::new(metadata))));
     for (name, refusal) in ["PreconditionFailed", "Ranges", "Symlink", "RangeNotShared"]

@@ -2,9 +2,9 @@
 
 use crate::messages::golden::*;
 use crate::messages::master::{
-    AttributeChange, AttributeFilter, AttributeUpdate, Attributes, ChangeOptions, ChangedRange, Edit, EditAction,
-    FileHandle, FileVersion, Located, Metadata, MetadataPage, MetadataQuery, MetadataRead, Op, Precondition, Query,
-    RangeChanges, Response, Seal, SealedChunk, UploadOptions,
+    AttributeChange, AttributeFilter, AttributeUpdate, ChangeOptions, ChangedRange, Edit, EditAction, FileHandle,
+    FileVersion, Located, Metadata, MetadataPage, MetadataQuery, MetadataRead, Op, Precondition, Query, RangeChanges,
+    Response, Seal, SealedChunk, UploadOptions,
 };
 
 pub(crate) fn edits() -> Vec<String> {
@@ -144,11 +144,10 @@ pub(crate) fn metadata() -> Vec<String> {
         query(AttributeFilter::All, MetadataRead::Open { session }),
     ];
     let metadata = Box::new(Metadata {
-        entry: entry(),
         generation: 2,
         changed_ms: 300,
         parent: Some(Ino(8)),
-        attributes: Attributes::default(),
+        ..Metadata::new(entry())
     });
     let responses = [
         Response::Metadata(metadata.clone()),

@@ -3,7 +3,7 @@
 use crate::messages::golden::*;
 
 pub(crate) fn key_listing() -> Vec<String> {
-    use master::{AttributeFilter, Attributes, KeyPage, KeyQuery, ListedKey, Metadata, Query, Response};
+    use master::{AttributeFilter, KeyPage, KeyQuery, ListedKey, Metadata, Query, Response};
     let keys = KeyQuery {
         prefix: "a/".to_owned(),
         after: Some("a/b".to_owned()),
@@ -13,11 +13,10 @@ pub(crate) fn key_listing() -> Vec<String> {
         limit: 300,
     };
     let file = Metadata {
-        entry: entry(),
         generation: 2,
         changed_ms: 3,
         parent: Some(Ino(4)),
-        attributes: Attributes::default(),
+        ..Metadata::new(entry())
     };
     let listed = |key: &str, metadata| ListedKey {
         key: key.to_owned(),

@@ -5,7 +5,6 @@
 //! | client | [`request_for`] | [`upgrade_answer`] |
 //! | master | [`upgrade_request`] | [`ReplyForm::answer`] |
 
-pub(super) mod computed;
 pub mod polls;
 #[cfg(test)]
 mod tests;

@@ -4,12 +4,8 @@ use super::*;
 use crate::error::{ErrorCode, WireError};
 use crate::hello::LEVEL_MAX;
 use crate::ids::{Ino, MasterId, RequestId, ServerId, SessionId, StateTime};
-use crate::keys::hex;
 use crate::messages::golden::samples::{entry, path, session};
-use crate::messages::master::{
-    Admin, Age, AttributeFilter, Attributes, CommandFields, Computed, ComputedFields, Defaults, DirectoryUse,
-    FileHandle, FileTime, Freshness, InodeRevision, Located, LockRequest, Metadata, Op, PosixStat,
-};
+use crate::messages::master::{Admin, CommandFields, Defaults, FileHandle, Freshness, Located, LockRequest, Op};
 use crate::messages::{decode, encode};
 
 const DEFAULTS: Defaults = Defaults {
@@ -209,68 +205,4 @@ fn only_the_sender_of_an_envelope_receives_fields_and_even_with_an_error() {
         assert_eq!(ReplyForm::Bare.answer(4, reply), answer);
         assert_eq!(ReplyForm::Envelope.answer(4, answer.clone().into()), answer);
     }
-}
-
-#[test]
-fn computed_fields_keep_their_names_and_bytes() {
-    let time = FileTime::from_ms(1);
-    let posix = PosixStat {
-        links: 2,
-        special: None,
-        accessed: time,
-        modified: time,
-        changed: time,
-    };
-    let fields = ComputedFields {
-        entries_stamp: Some(7),
-        hole_bytes: Some(300),
-        posix: Some(posix),
-        versions: None,
-        omits_user_attributes: false,
-        age: Some(Age {
-            ms: Some(5),
-            is_complete: true,
-        }),
-        directory_use: Some(DirectoryUse::Configured),
-        revision: Some(InodeRevision {
-            ino: Ino(3),
-            changed: 4,
-            has_quota: true,
-        }),
-    };
-    let lines = fields
-        .into_attributes()
-        .map(|(name, value)| format!("{name} {}", hex(&value)));
-    assert_eq!(
-        Vec::from_iter(lines),
-        [
-            "\0entries 0000000000000007",
-            "\0holes 000000000000012c",
-            "\0posix 0200020002000200",
-            "\0revision 030401",
-            "\0age 010501",
-            "\0directory-use 02"
-        ]
-    );
-    let attributes = Attributes {
-        extended: fields.into_attributes().collect(),
-        ..Attributes::default()
-    };
-    let found = Metadata {
-        entry: entry(),
-        generation: 0,
-        changed_ms: 0,
-        parent: None,
-        attributes,
-    };
-    assert_eq!(
-        (found.entries_stamp(), found.hole_bytes(), found.posix()),
-        (Some(7), 300, Some(posix))
-    );
-    assert_eq!(
-        (found.arrived_ms(3), found.directory_use()),
-        (-2, DirectoryUse::Configured)
-    );
-    let filter = AttributeFilter::for_stat();
-    assert!(filter.wants(Computed::Posix) && !filter.wants(Computed::Revision));
 }

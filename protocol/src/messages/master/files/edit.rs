@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::versions::{VersionAction, VersionChange};
 use crate::ids::{Ino, UploadGeneration};
 use crate::messages::master::{
-    Allocation, AttributeChange, FileVersion, Seal, SharedRange, SpecialFile, UploadOptions,
+    Allocation, AttributeChange, FileVersion, Metadata, Seal, SharedRange, SpecialFile, UploadOptions,
 };
 use crate::path::FsPath;
 
@@ -154,6 +154,18 @@ pub struct ChangeOptions {
     /// Whether a path is refused with [`crate::ErrorCode::NotDirectory`] where a symlink would be followed, so that
     /// nothing outside of what the path names is reached.
     pub no_symlinks: bool,
+}
+
+impl ChangeOptions {
+    /// Also requires that the inode `found` is at the place, and has not changed in any way since it was read. Otherwise the change
+    /// fails with [`crate::ErrorCode::PreconditionFailed`]. This adds no condition unless `found` has a [`Metadata::revision`].
+    #[must_use]
+    pub fn if_unchanged(mut self, found: &Metadata) -> Self {
+        self.attributes
+            .changes
+            .extend(found.revision.map(AttributeChange::RequireRevision));
+        self
+    }
 }
 
 impl From<Precondition> for ChangeOptions {

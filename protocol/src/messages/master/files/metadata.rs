@@ -3,11 +3,16 @@
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{Ino, SessionId};
-use crate::messages::master::{Attributes, Entry, FileVersion};
+use crate::messages::master::{
+    Attributes, Entry, FileVersion, InodeRevision, PosixStat, VersionInfo, VersionState, Versioning,
+};
 use crate::path::FsPath;
+use crate::permissions::ACL_ATTRIBUTES;
 
 /// An [`Entry`] with its version, its times, its directory and its attributes, all of one moment.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+///
+/// The fields after `attributes` have their default values unless the query has asked for them as [`Computed`] fields.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Metadata {
     /// The entry. Here the modification time of a directory follows the creates, removes and renames in it.
     pub entry: Entry,
@@ -23,9 +28,50 @@ pub struct Metadata {
     /// Owner and group, and the extended attributes that were asked for. Answers to commands have none of the latter,
     /// because they are stored for retries.
     pub attributes: Attributes,
+    /// The link count, the kind of a special file and the exact times.
+    pub posix: Option<PosixStat>,
+    /// How many bytes of the file are known to be in holes. Holes from before release 0.2.0 are not counted.
+    pub hole_bytes: u64,
+    /// The revision that [`super::edit::ChangeOptions::if_unchanged`] compares.
+    pub revision: Option<InodeRevision>,
+    /// See [`Self::version_info`] and [`Self::versioning`]. The answers to edits always have this field.
+    pub versions: Option<Box<VersionState>>,
+    /// A number that changes whenever a live directory gains or loses an entry, and sometimes at other times. If two queries return
+    /// the same number, a listing between them has the names that the directory had at the second query.
+    pub entries_stamp: Option<u64>,
+    /// For each name on the path, from the root down, the revision since which it has led to the same inode. Only a stat or a listing
+    /// of the live tree has them.
+    pub path_revisions: Vec<u64>,
+    /// Whether the attributes of [`Computed::UserAttributes`] were left out because they are large.
+    pub omits_user_attributes: bool,
+    /// See [`Self::arrived_ms`].
+    pub age: Age,
+    /// Why this directory exists.
+    pub directory_use: DirectoryUse,
 }
 
 impl Metadata {
+    /// Returns the metadata of an `entry` about which nothing else is known.
+    #[must_use]
+    pub fn new(entry: Entry) -> Self {
+        Self {
+            entry,
+            generation: 0,
+            changed_ms: 0,
+            parent: None,
+            attributes: Attributes::default(),
+            posix: None,
+            hole_bytes: 0,
+            revision: None,
+            versions: None,
+            entries_stamp: None,
+            path_revisions: Vec::new(),
+            omits_user_attributes: false,
+            age: Age::default(),
+            directory_use: DirectoryUse::default(),
+        }
+    }
+
     /// Returns the version of the content.
     #[must_use]
     pub fn version(&self) -> FileVersion {
@@ -40,6 +86,80 @@ impl Metadata {
     pub fn attribute(&self, name: &str) -> Option<&[u8]> {
         let found = self.attributes.extended.iter().find(|(other, _)| other == name);
         found.map(|(_, value)| value.as_slice())
+    }
+
+    /// Returns when the entry got its path and its content, on a clock that shows `now_ms`. Unlike the modification time, this cannot
+    /// be set. Without a complete [`Self::age`], the time of the entry's last change counts too.
+    #[must_use]
+    pub fn arrived_ms(&self, now_ms: i64) -> i64 {
+        match self.age.ms.map(|ms| now_ms.saturating_sub_unsigned(ms)) {
+            Some(arrived_ms) if self.age.is_complete => arrived_ms,
+            Some(moved_ms) => moved_ms.max(self.changed_ms),
+            None => self.changed_ms,
+        }
+    }
+
+    /// Returns which version this file is. Files that are not versioned, or that predate versioning, return `None`.
+    #[must_use]
+    pub fn version_info(&self) -> Option<VersionInfo> {
+        match *self.versions.as_deref()? {
+            VersionState::File(version) => Some(version),
+            VersionState::Directory(_) => None,
+        }
+    }
+
+    /// Returns the settings of a versioned directory.
+    #[must_use]
+    pub fn versioning(&self) -> Option<Versioning> {
+        match *self.versions.as_deref()? {
+            VersionState::Directory(settings) => Some(settings),
+            VersionState::File(_) => None,
+        }
+    }
+}
+
+/// Accessors of single fields.
+impl Metadata {
+    /// Reads the field `posix`.
+    #[must_use]
+    pub fn posix(&self) -> Option<PosixStat> {
+        self.posix
+    }
+
+    /// Reads the field `hole_bytes`.
+    #[must_use]
+    pub fn hole_bytes(&self) -> u64 {
+        self.hole_bytes
+    }
+
+    /// Reads the field `entries_stamp`.
+    #[must_use]
+    pub fn entries_stamp(&self) -> Option<u64> {
+        self.entries_stamp
+    }
+
+    /// Reads the field `omits_user_attributes`.
+    #[must_use]
+    pub fn has_all_user_attributes(&self) -> bool {
+        !self.omits_user_attributes
+    }
+
+    /// Reads the field `directory_use`.
+    #[must_use]
+    pub fn directory_use(&self) -> DirectoryUse {
+        self.directory_use
+    }
+
+    /// Reads the field `path_revisions`.
+    #[must_use]
+    pub fn path_revisions(&self) -> Vec<u64> {
+        self.path_revisions.clone()
+    }
+
+    /// Reads the field `revision`.
+    #[must_use]
+    pub fn has_revision(&self) -> bool {
+        self.revision.is_some()
     }
 }
 
@@ -73,8 +193,34 @@ pub struct MetadataPage {
     pub more: bool,
 }
 
-/// The extended attributes that an answer shall have.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+/// A part of [`Metadata`] that the masters compute only if a query asks for it. Masters that do not know it leave it out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Computed {
+    /// The field `entries_stamp`. It also needs [`Self::Posix`].
+    EntriesStamp,
+    /// The field `hole_bytes`.
+    HoleBytes,
+    /// The field `posix`.
+    Posix,
+    /// The field `revision`.
+    Revision,
+    /// The field `path_revisions`.
+    PathRevisions,
+    /// The field `versions`.
+    Versions,
+    /// The attributes that [`AttributeFilter::All`] returns.
+    Ordinary,
+    /// The attributes that a mount shows, if they are small. Masters of release 0.4.0 return only those that begin with `user.`.
+    UserAttributes,
+    /// The field `age`.
+    Age,
+    /// The field `directory_use`.
+    DirectoryUse,
+}
+
+/// The extended attributes and the computed fields that an answer should have.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum AttributeFilter {
     /// None of them.
     #[default]
@@ -83,6 +229,80 @@ pub enum AttributeFilter {
     Named(Vec<String>),
     /// All of them.
     All,
+    /// Some computed fields, and some attributes. The limit of [`Self::Named`] applies to both together.
+    Computed {
+        /// The fields.
+        fields: Vec<Computed>,
+        /// The names of the attributes.
+        names: Vec<String>,
+    },
+}
+
+impl AttributeFilter {
+    /// Returns the filter for the computed `fields` and for the extended attributes `names`.
+    #[must_use]
+    pub fn computed<N: Into<String>>(fields: &[Computed], names: impl IntoIterator<Item = N>) -> Self {
+        let (fields, names) = (fields.to_vec(), names.into_iter().map(Into::into).collect());
+        Self::Computed { fields, names }
+    }
+
+    /// Returns the filter for what a mount needs to know of every entry.
+    #[must_use]
+    pub fn for_stat() -> Self {
+        let fields = [
+            Computed::HoleBytes,
+            Computed::Posix,
+            Computed::EntriesStamp,
+            Computed::UserAttributes,
+        ];
+        Self::computed(&fields, ACL_ATTRIBUTES)
+    }
+
+    /// Returns the filter for the attributes `names` and for [`Computed::Revision`].
+    #[must_use]
+    pub fn with_revision<N: Into<String>>(names: impl IntoIterator<Item = N>) -> Self {
+        Self::computed(&[Computed::Revision], names)
+    }
+
+    /// Returns the filter for all extended attributes and for [`Computed::Versions`].
+    #[must_use]
+    pub fn all_with_versions() -> Self {
+        Self::computed::<&str>(&[Computed::Versions, Computed::Ordinary], [])
+    }
+
+    /// Returns this filter together with [`Computed::Versions`].
+    #[must_use]
+    pub fn and_versions(self) -> Self {
+        match self {
+            _ if self.wants(Computed::Versions) => self,
+            Self::All => Self::all_with_versions(),
+            _ => Self::computed(&[self.fields(), &[Computed::Versions]].concat(), self.names()),
+        }
+    }
+
+    /// Returns the attributes that this filter asks for by name.
+    #[must_use]
+    pub fn names(&self) -> &[String] {
+        match self {
+            Self::Named(names) | Self::Computed { names, .. } => names,
+            Self::None | Self::All => &[],
+        }
+    }
+
+    /// Returns the computed fields that this filter asks for.
+    #[must_use]
+    pub fn fields(&self) -> &[Computed] {
+        match self {
+            Self::Computed { fields, .. } => fields,
+            _ => &[],
+        }
+    }
+
+    /// Returns whether this filter asks for `field`.
+    #[must_use]
+    pub fn wants(&self, field: Computed) -> bool {
+        self.fields().contains(&field)
+    }
 }
 
 /// A query that is answered with [`Metadata`].
