@@ -163,11 +163,12 @@ pub use gabion_protocol::messages::master::{
     PlainKey, SettingChange, SettingInfo, SettingList, SettingMutability, SettingSource, TlsStatus,
 };
 pub use gabion_protocol::path::PathError;
+pub use gabion_protocol::permissions::NewMode;
 pub use gabion_protocol::tls::TlsMode;
 pub use gabion_protocol::token::Token;
 pub use gabion_protocol::{
-    Action, ChunkId, ClusterId, ErrorCode, FsPath, Generation, HolderId, IdParseError, Ino, MasterId, ReplicaNumber,
-    ServerId, StateTime, Timeline, UploadGeneration, VolumeId, WireError,
+    Action, ChunkId, ClusterId, ErrorCause, ErrorCode, FsPath, Generation, HolderId, IdParseError, Ino, MasterId,
+    ReplicaNumber, ServerId, StateTime, Timeline, UploadGeneration, VolumeId, WireError,
 };
 pub use local::blocking::local_crc;
 #[doc(hidden)]

@@ -177,7 +177,7 @@ impl GabionStore {
         commit: ChangeOptions,
     ) -> Result<Metadata, gabion_client::Error> {
         let options = CreateOptions::default().replace(true).parents(true);
-        let mode = self.client.mode_for_copy(file.entry.mode).await?;
+        let mode = self.client.mode_for_copy(file.entry.mode);
         let options = options.mode(mode).length_hint(file.entry.length);
         let mut writer = self.client.create(target, options).await?;
         let mut all = pin!(reader.stream_range(0, file.entry.length).into_bytes_stream());

@@ -66,17 +66,14 @@ impl Names {
         })
     }
 
-    fn mkdir(&self, path: Path, mode: u32, parents: bool) -> PyResult<Call> {
-        let asked = match mode == DirOptions::default().mode {
+    fn mkdir(&self, path: Path, mode: Option<u32>, parents: bool) -> PyResult<Call> {
+        let asked = match mode {
+            Some(mode) => NewMode::masked(mode, self.umask),
             // A default ACL may allow more than the default mode does.
-            true => NewMode::create(NewEntry::Directory, self.umask | USUAL_UMASK),
-            false => NewMode::masked(mode, self.umask),
+            None => NewMode::create(NewEntry::Directory, self.umask | USUAL_UMASK),
         };
-        self.call(|client| async move {
-            let mode = client.mode_number(asked).await?;
-            let options = DirOptions::default().mode(mode).parents(parents);
-            client.create_dir_with(&path.0, options).await.map(drop)
-        })
+        let options = DirOptions::default().mode(asked).parents(parents);
+        self.call(|client| async move { client.create_dir_with(&path.0, options).await.map(drop) })
     }
 
     fn rename(&self, source: Path, target: Path, replaces: bool) -> PyResult<Call> {

@@ -48,9 +48,7 @@ impl Options {
 pub(crate) fn create(client: Client, path: FsPath, options: &Options) -> PyResult<Call> {
     let (source_mode, mut options, change) = (options.source_mode, options.file(), options.change()?);
     Call::start(async move {
-        if let Some(mode) = source_mode {
-            options.mode = client.mode_for_copy(mode).await?;
-        }
+        options.mode = source_mode.map(|mode| client.mode_for_copy(mode));
         let is_conditional = !options.replace || change.precondition.is_some();
         let (file, destination) = tokio::join!(
             Box::pin(Draft::create(&client, &path, options)),

@@ -197,7 +197,7 @@ impl Client {
         let op = Op::Mkdir {
             path: path.clone(),
             parents: options.parents,
-            mode: options.mode,
+            mode: options.mode_number(),
         };
         let answer = self.state.masters.command(op).await;
         unpack!(answer, Response::Entry(entry) => entry).context(|| format!("cannot create the directory {path}"))

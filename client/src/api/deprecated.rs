@@ -159,7 +159,8 @@ impl Client {
     /// Does what [`Self::create_dir_with`] does.
     #[deprecated(note = "use `create_dir`, `create_dir_all` or `create_dir_with`")]
     pub async fn mkdir(&self, path: &FsPath, parents: bool, mode: u32) -> Result<Entry, Error> {
-        self.create_dir_with(path, DirOptions { parents, mode }).await
+        self.create_dir_with(path, DirOptions::default().parents(parents).mode(mode))
+            .await
     }
 
     /// Does what [`Self::move_to`] does, or with `replace` [`Self::move_over`].

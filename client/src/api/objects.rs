@@ -9,11 +9,10 @@ use gabion_protocol::messages::master::{
     Computed, DirectoryUse, Edit, EditAction, FileTime, Mutation, MutationTimes, Op,
 };
 
-use gabion_protocol::permissions::{ACCESS_ACL, DEFAULT_ACL, NewEntry, NewMode, Permissions};
+use gabion_protocol::permissions::{ACCESS_ACL, DEFAULT_ACL, NewEntry, NewMode, Permissions, USUAL_UMASK};
 
 use crate::{
-    AttributeFilter, ChangeOptions, Client, DirOptions, Error, ErrorCode, FsPath, Ino, Metadata, Precondition,
-    QuotaLimits,
+    AttributeFilter, ChangeOptions, Client, Error, ErrorCode, FsPath, Ino, Metadata, Precondition, QuotaLimits,
 };
 
 /// The attribute that holds the ETag with which a file was created: see [`etag_attribute`] and [`etag`].
@@ -166,7 +165,7 @@ pub async fn permissions_if_recreated(client: &Client, directory: &FsPath) -> Re
         above = Permissions::of(&client.at(Ino::ROOT).stat(&parent, filter).await?);
     }
     let kind = NewEntry::Directory;
-    Ok(above.for_new(kind, NewMode::decode(DirOptions::default().mode, kind)))
+    Ok(above.for_new(kind, NewMode::create(kind, USUAL_UMASK)))
 }
 
 /// Returns `options` for the creation of a directory that goes away with its last object.

@@ -141,6 +141,23 @@ fn ranges_beyond_every_limit_of_one_step_reach_a_file_that_is_kept_open() {
 }
 
 #[test]
+fn a_mode_of_644_counts_as_chosen() {
+    let cluster = Cluster::borrowed();
+    cluster.runtime().block_on(async {
+        let (names, path) = (connect(&cluster.access()).await.at(Ino::ROOT), fs_path("/f"));
+        let replace = || CreateOptions::default().replace(true);
+        for (options, expected) in [
+            (replace().mode(0o666), 0o666),
+            (replace(), 0o666),
+            (replace().mode(0o644), 0o644),
+        ] {
+            let made = names.create_empty(&path, options, ChangeOptions::default()).await;
+            assert_eq!(made.unwrap().entry.mode, expected);
+        }
+    });
+}
+
+#[test]
 fn a_split_write_clears_setuid_even_if_its_last_step_fails() {
     let cluster = Cluster::borrowed();
     cluster.gabion().args(["mkdir", "/d"]).run().ok();

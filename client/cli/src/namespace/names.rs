@@ -22,8 +22,7 @@ pub(crate) async fn make_directories(context: &Context, mkdir: Mkdir) -> Result<
     let mut tally = Tally::default();
     let usual = NewMode::create(NewEntry::Directory, context.config.umask | USUAL_UMASK);
     let asked = mkdir.mode.map_or(usual, NewMode::chosen);
-    let mode = context.client.mode_number(asked).await?;
-    let options = DirOptions::default().parents(mkdir.parents).mode(mode);
+    let options = DirOptions::default().parents(mkdir.parents).mode(asked);
     each(&mkdir.paths, &mut tally, async |path| {
         let made = context.client.create_dir_with(path, options).await;
         made.map(drop).map_err(|error| {

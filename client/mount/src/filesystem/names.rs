@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use gabion_client::{AttributeChange, CreateOptions, Metadata};
-use gabion_protocol::messages::master::{EditAction, Mutated};
+use gabion_protocol::messages::master::{EditAction, Mutated, UploadOptions};
 
 use gabion_protocol::permissions::SETGID;
 
@@ -14,9 +14,12 @@ use crate::posix::attributes::{Stat, Update};
 use crate::posix::errors::{Errno, Result, by_name};
 use crate::posix::nodes::{Node, Place};
 
-/// Returns the action that creates an empty file.
+/// Returns the action that creates an empty file. `mode` is the number for the command.
 pub(crate) fn new_file(mode: u32) -> EditAction {
-    let options = CreateOptions::default().mode(mode).into();
+    let options = UploadOptions {
+        mode,
+        ..CreateOptions::default().into()
+    };
     EditAction::CreateFile { options, chunk: None }
 }
 

@@ -118,12 +118,12 @@ class Names(Operations):
                 stack.append((item, directories, files))
             stack.extend(posixpath.join(item, name) for name in reversed(directories))
 
-    async def mkdir(self, path: Path, mode: int = 0o755) -> None:
+    async def mkdir(self, path: Path, mode: int | None = None) -> None:
         """Create a directory."""
         path = remote(path)
         await self._wait(self._names().mkdir(path, mode, False), path)
 
-    async def makedirs(self, path: Path, mode: int = 0o755, exist_ok: bool = False) -> None:
+    async def makedirs(self, path: Path, mode: int | None = None, exist_ok: bool = False) -> None:
         """Create a directory and its missing parents."""
         path = remote(path)
         if not exist_ok:

@@ -74,7 +74,6 @@ pub(crate) async fn create_directory(
     let change = store::change(None, changes);
     // Objects get the usual modes, so this one decides who can read them through a mount. A default ACL overrides it like a umask.
     let mode = NewMode::create(NewEntry::Directory, 0o777 & !PRIVATE_MODE);
-    let mode = bucket.client.mode_number(mode).await.map_err(from_cluster)?;
     match bucket
         .names()
         .create_dir(&bucket.path, DirOptions::default().mode(mode), change)

@@ -183,7 +183,7 @@ async fn try_copy(source: Source, target: &Object, request: &Verified) -> S3Resu
             Ok(_) => match destination
                 .move_in(
                     &staged,
-                    NewMode::copy(&Permissions::of(&source.found), NewEntry::File, USUAL_UMASK).encode(),
+                    NewMode::copy(&Permissions::of(&source.found), NewEntry::File, USUAL_UMASK),
                     records::stamps_among(&changes),
                 )
                 .await

@@ -14,7 +14,7 @@ use gabion_client::{
     AttributeChange, AttributeFilter, ChangeOptions, CreateOptions, Error, ErrorCode, FsPath, Ino, Metadata,
     Precondition,
 };
-use gabion_protocol::permissions::{NewEntry, NewMode};
+use gabion_protocol::permissions::{NewEntry, NewMode, USUAL_UMASK};
 use gabion_protocol::process::wall_ms;
 use hyper::HeaderMap;
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
@@ -98,7 +98,9 @@ impl<'a> Destination<'a> {
         let (paths, stamps) = ((&staged, &self.object.path), records::stamps_among(&changes));
         let stored = payload.store(&bucket.client, paths, options, store::change(None, changes));
         let (_, digests) = Box::pin(stored).await?;
-        let mut file = self.move_in(&staged, CreateOptions::default().mode, stamps).await?;
+        let mut file = self
+            .move_in(&staged, NewMode::create(NewEntry::File, USUAL_UMASK), stamps)
+            .await?;
         file.attributes.extended.extend(tags);
         Ok((file, digests))
     }
@@ -123,14 +125,12 @@ impl<'a> Destination<'a> {
     pub(crate) async fn move_in(
         &self,
         staged: &FsPath,
-        mode: u32,
+        mode: NewMode,
         mut changes: Vec<AttributeChange>,
     ) -> S3Result<Metadata> {
         let bucket = &self.object.bucket;
         if bucket.client.supports_permissions().await.map_err(from_cluster)? {
-            let (is_chosen, asked) = (false, NewMode::decode(mode, NewEntry::File));
-            let mode = NewMode { is_chosen, ..asked }.encode();
-            changes.push(AttributeChange::Inherit { mode });
+            changes.push(AttributeChange::Inherit { mode: mode.encode() });
         }
         let (names, change) = (bucket.names(), self.change(changes));
         let rename = || async {

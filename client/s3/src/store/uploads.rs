@@ -17,6 +17,7 @@ use gabion_client::{
     Ino, Metadata, Precondition, SourceRange,
 };
 use gabion_protocol::messages::master::EditAction;
+use gabion_protocol::permissions::{NewEntry, NewMode, USUAL_UMASK};
 use gabion_protocol::process::wall_ms;
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 
@@ -297,7 +298,11 @@ impl<'a> Upload<'a> {
                 joined.map(|_| path).map_err(failed)?
             }
         };
-        let mode = mode.unwrap_or_else(|| CreateOptions::default().mode);
+        // A part that was uploaded has the usual mode, and gives the object the permissions of any other new file.
+        let usual = NewMode::create(NewEntry::File, USUAL_UMASK);
+        let mode = mode
+            .filter(|mode| *mode != usual.mode)
+            .map_or(usual, |mode| NewMode::masked(mode, 0));
         to.move_in(&staged, mode, changes).await
     }
 

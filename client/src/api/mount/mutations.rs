@@ -51,26 +51,11 @@ impl Client {
         Ok(self.is_known_at_level(gabion_protocol::Feature::Permissions.level()))
     }
 
-    /// Returns the value of [`crate::CreateOptions::mode`] or [`crate::DirOptions::mode`] that stands for `asked`.
-    ///
-    /// # Errors
-    /// Any error of reaching the masters ([`Error`]).
+    /// Returns the mode for a copy of a file that has this `mode`.
     #[doc(hidden)]
-    pub async fn mode_number(&self, asked: NewMode) -> Result<u32, Error> {
-        Ok(match self.supports_permissions().await? {
-            true => asked.encode(),
-            false => asked.mode,
-        })
-    }
-
-    /// Returns the value of [`crate::CreateOptions::mode`] for a copy of a file that has this `mode`.
-    ///
-    /// # Errors
-    /// Any error of reaching the masters ([`Error`]).
-    #[doc(hidden)]
-    pub async fn mode_for_copy(&self, mode: u32) -> Result<u32, Error> {
-        let asked = NewMode::copy(&Permissions::of_mode(mode), NewEntry::File, self.state.config.umask);
-        self.mode_number(asked).await
+    #[must_use]
+    pub fn mode_for_copy(&self, mode: u32) -> NewMode {
+        NewMode::copy(&Permissions::of_mode(mode), NewEntry::File, self.state.config.umask)
     }
 }
 

@@ -197,7 +197,7 @@ impl At {
         directory: DirOptions,
         options: ChangeOptions,
     ) -> Result<Metadata, Error> {
-        let DirOptions { parents, mode } = directory;
+        let (parents, mode) = (directory.parents, directory.mode_number());
         self.change("create", path, EditAction::Mkdir { parents, mode }, options)
             .await
     }

@@ -1,30 +1,31 @@
 //! Options for creating directories.
 
+use gabion_protocol::permissions::{NewEntry, NewMode};
+
 use crate::base::options::setters;
 
 /// Options for a new directory.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DirOptions {
     /// Whether missing directories above are created, and a directory that exists already is no error.
     pub parents: bool,
-    /// Permission bits of the directory itself. The default, `0o755`, leaves them to [`Config::umask`](crate::Config::umask) or to
-    /// a default ACL.
-    pub mode: u32,
+    /// Permission bits of the directory itself. `None` leaves them to [`Config::umask`](crate::Config::umask) or to a default ACL.
+    pub mode: Option<NewMode>,
 }
 
-impl Default for DirOptions {
-    fn default() -> Self {
-        Self {
-            parents: false,
-            mode: 0o755,
-        }
+impl DirOptions {
+    /// Returns the mode as a command carries it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn mode_number(self) -> u32 {
+        NewMode::number(self.mode, NewEntry::Directory)
     }
 }
 
 setters!(DirOptions {
     /// Sets whether missing directories above are created, and a directory that exists already is no error.
     parents: bool = parents;
-    /// Sets the permission bits.
-    mode: u32 = mode;
+    /// Sets the permission bits, such as `0o700`. The umask does not apply to them.
+    mode: impl Into<NewMode> = Some(mode.into());
 });

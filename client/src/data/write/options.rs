@@ -1,11 +1,12 @@
 //! What a program can choose for a new file.
 
 use gabion_protocol::messages::master::UploadOptions;
+use gabion_protocol::permissions::{NewEntry, NewMode};
 
 use crate::base::options::setters;
 
 /// Options for a new file.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct CreateOptions {
     /// Number of replicas of each chunk; the cluster's default if `None`.
     pub replicas: Option<u8>,
@@ -15,29 +16,15 @@ pub struct CreateOptions {
     pub replace: bool,
     /// Whether missing directories above the file are created.
     pub parents: bool,
-    /// Permission bits. The default, `0o644`, leaves them to [`Config::umask`](crate::Config::umask) or to a default ACL, and a
-    /// file that is replaced keeps its own.
-    pub mode: u32,
+    /// Permission bits. `None` leaves them to [`Config::umask`](crate::Config::umask) or to a default ACL, and a file that is replaced
+    /// keeps its own.
+    pub mode: Option<NewMode>,
     /// Modification time, milliseconds since 1970; the time of the commit if `None`.
     pub modified_ms: Option<i64>,
     /// Length of the file in bytes, if it is known. The masters then grant just as many chunks as are needed, and in
     /// time. If it promises a small file, a path at which the file may not appear is reported by
     /// [`FileWriter::finish`](crate::FileWriter::finish) only.
     pub length_hint: Option<u64>,
-}
-
-impl Default for CreateOptions {
-    fn default() -> Self {
-        Self {
-            replicas: None,
-            chunk_bytes: None,
-            replace: false,
-            parents: false,
-            mode: 0o644,
-            modified_ms: None,
-            length_hint: None,
-        }
-    }
 }
 
 setters!(CreateOptions {
@@ -49,8 +36,8 @@ setters!(CreateOptions {
     replace: bool = replace;
     /// Sets whether missing directories above the file are created.
     parents: bool = parents;
-    /// Sets the permission bits.
-    mode: u32 = mode;
+    /// Sets the permission bits, such as `0o600`. The umask does not apply to them.
+    mode: impl Into<NewMode> = Some(mode.into());
     /// Sets the modification time, milliseconds since 1970.
     modified_ms: i64 = Some(modified_ms);
     /// Promises the length of the file in bytes.
@@ -64,7 +51,7 @@ impl From<CreateOptions> for UploadOptions {
             chunk_bytes: options.chunk_bytes,
             replace: options.replace,
             parents: options.parents,
-            mode: options.mode,
+            mode: NewMode::number(options.mode, NewEntry::File),
             modified_ms: options.modified_ms,
         }
     }

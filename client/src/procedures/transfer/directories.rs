@@ -35,7 +35,7 @@ pub(super) async fn create(context: &Context, step: &Step) -> Result<(), Error> 
             // A tree brings its directories with it. Any other target directory is created only if its parent exists.
             let options = DirOptions::default()
                 .parents(context.options.parents || context.options.recursive)
-                .mode(client.mode_number(asked(client.state.config.umask)).await?);
+                .mode(asked(client.state.config.umask));
             client
                 .create_dir_with(&context.remote_root.locate(path)?, options)
                 .await?

@@ -80,7 +80,7 @@ pub(super) async fn send(
         Some(access) => permissions::for_copy(access, NewEntry::File, options.preserve, umask),
         None => NewMode::create(NewEntry::File, umask),
     };
-    create.mode = client.mode_number(asked).await?;
+    create.mode = Some(asked);
     let opened = Opened {
         file,
         before,

@@ -124,7 +124,7 @@ impl Serialize for AttributeFilter {
         let filter = match self {
             Self::None => Filter::None,
             Self::All => Filter::All,
-            _ => Filter::Named(names.chain(self.fields().iter().copied().map(name_of)).collect()),
+            _ => Filter::Named(names.chain(self.fields().iter().map(|field| name_of(*field))).collect()),
         };
         filter.serialize(serializer)
     }

@@ -8,7 +8,9 @@
 //! | [`causes`] | the cause of an error | its code together with its retry delay |
 //! | [`hints`] | the salvage hint of a chunk | a list in front of the write request |
 //! | [`metadata`] | the computed fields of an entry | extended attributes whose names begin with a NUL |
+//! | [`modes`] | the umask, and whether a mode was chosen | the upper bits of the mode |
 
 mod causes;
 mod hints;
 mod metadata;
+mod modes;

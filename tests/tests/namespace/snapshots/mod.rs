@@ -29,7 +29,7 @@ const REPLACE: CreateOptions = CreateOptions {
     chunk_bytes: None,
     replace: true,
     parents: true,
-    mode: 0o644,
+    mode: None,
     modified_ms: None,
     length_hint: None,
 };

@@ -73,7 +73,7 @@ impl KeyStore {
         let root = self.names().stat(&self.root, filter).await?;
         let added = if root.posix().is_some() {
             // The directory and its first key appear together, so only one of several gateways creates a key.
-            let DirOptions { parents, mode, .. } = DirOptions::default().parents(false);
+            let (parents, mode) = (false, DirOptions::default().mode_number());
             let create = EditAction::CreateFile {
                 options: CreateOptions::default().mode(MODE).into(),
                 chunk: None,
