@@ -31,7 +31,7 @@ impl Failure {
     pub(crate) fn of_rows(action: impl std::fmt::Display, error: &RowsError) -> Self {
         let message = format!("cannot {action}: {error}");
         match error {
-            RowsError::Newer { .. } => Self::Newer(message),
+            RowsError::Newer { .. } | RowsError::Undecodable { .. } => Self::Newer(message),
             _ => Self::Other(message),
         }
     }

@@ -158,10 +158,16 @@ impl Master {
         Ok(commands.iter().zip(proposed).map(outcome).collect())
     }
 
-    /// Returns the bytes of `command` for the log, if the cluster's feature level allows it.
+    /// Returns the bytes of `command` for the log, if every master can apply them.
     async fn checked(&self, command: &Command) -> Result<Bytes, WireError> {
         self.check_level(command).await?;
-        Ok(Bytes::from(command.encode()))
+        let bytes = command.encode();
+        // An entry that does not decode would stop every master, and again after each restart.
+        if let Err(error) = Command::decode(&bytes) {
+            let message = format!("{}: the command cannot be logged: {error}", command.cannot());
+            return Err(WireError::new(ErrorCode::InvalidArgument, message));
+        }
+        Ok(Bytes::from(bytes))
     }
 
     /// Returns the state with every command acknowledged before this call. Works only on the leader.

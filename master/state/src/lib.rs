@@ -110,22 +110,14 @@ use write_back::{conflicts, delegations};
 /// Applies a logged command, given as bytes, to `batch` and returns its reply.
 ///
 /// # Errors
-/// As [`apply`].
+/// [`RowsError::Undecodable`] if the bytes are not a command. Other masters may have carried it out, and acknowledged it to a
+/// client, so it must never be skipped. Otherwise as [`apply`].
 pub fn apply_bytes(batch: &mut Batch<'_>, at: LogAt, command: &[u8]) -> Result<Reply, RowsError> {
-    match Command::decode(command) {
-        Ok(command) => apply(batch, at, &command),
-        Err(_) => Ok(Reply(Err(undecodable(batch, at)?))),
-    }
-}
-
-/// Returns the refusal for bytes that do not decode. If this program knows the cluster's level, every master refuses
-/// them alike. At a higher level other masters might know the command, and going on would make masters differ, so this
-/// fails instead.
-fn undecodable(batch: &Batch<'_>, at: LogAt) -> Result<Refusal, RowsError> {
-    if let Some(world) = load_context(batch, at)? {
-        level::check_known(world.level)?;
-    }
-    Ok(Refusal::Malformed)
+    let command = Command::decode(command).map_err(|error| RowsError::Undecodable {
+        index: at.index,
+        why: error.to_string(),
+    })?;
+    apply(batch, at, &command)
 }
 
 /// Applies one logged command to `batch` and returns its reply.

@@ -242,7 +242,7 @@ impl StartError {
     pub fn needs_newer_release(&self) -> bool {
         matches!(
             self,
-            Self::Rows(RowsError::Newer { .. }) | Self::Stopped(Failure::Newer(_))
+            Self::Rows(RowsError::Newer { .. } | RowsError::Undecodable { .. }) | Self::Stopped(Failure::Newer(_))
         )
     }
 }

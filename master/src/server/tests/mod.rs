@@ -11,6 +11,7 @@ mod files;
 mod health;
 mod large_fleets;
 mod levels;
+mod undecodable;
 mod merges;
 mod operators;
 mod paths;

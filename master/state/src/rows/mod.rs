@@ -49,6 +49,14 @@ pub enum RowsError {
         /// The highest feature level that this program knows.
         known: u32,
     },
+    /// An entry of the log is not a command of this release. Its checksum is correct, so another release has written it.
+    #[error("log entry {index} is not a command that this release knows: {why}")]
+    Undecodable {
+        /// The entry's position in the log.
+        index: u64,
+        /// What is wrong with the entry.
+        why: String,
+    },
 }
 
 /// An error of this master's store is logged and sent to the client, because another master may be able to answer.

@@ -37,8 +37,7 @@ fn a_program_that_does_not_know_the_level_stops() {
     };
     let tick = Command::Tick { advance_ms: 1 }.encode();
     let rise = Command::SetLevel { level: LEVEL_KNOWN }.encode();
-    // Also at what it cannot read: another master may have carried it out.
-    for command in [&tick[..], &rise, &[1, 200]] {
+    for command in [&tick, &rise] {
         let mut batch = Batch::new(&machine.rows);
         let error = apply_bytes(&mut batch, at, command).unwrap_err();
         assert!(matches!(error, RowsError::Newer { .. }), "{error}");

@@ -119,22 +119,22 @@ fn a_refusal_of_the_leaders_choice_may_be_tried_again() {
 }
 
 #[test]
-fn bytes_that_are_no_command_are_refused_alike() {
-    let mut machine = Machine::new();
-    let before = machine.rows.clone();
+fn an_entry_that_does_not_decode_stops_the_master() {
+    let (machine, no_rows) = (Machine::new(), MemoryRows::default());
     for bytes in [&[][..], &[9, 9], &[1], &[1, 200], &[1, 7, 0]] {
         let at = LogAt {
             index: 99,
             term: 1,
             leader: MasterId(1),
         };
-        let mut batch = Batch::new(&machine.rows);
-        let reply = apply_bytes(&mut batch, at, bytes).unwrap();
-        assert!(!reply.marks_hash());
-        assert_eq!(reply, Reply(Err(Refusal::Malformed)));
-        machine.rows.store(batch.into_changes());
+        // A new master receives the log before it has any rows.
+        for rows in [&machine.rows, &no_rows] {
+            let mut batch = Batch::new(rows);
+            let error = apply_bytes(&mut batch, at, bytes).unwrap_err();
+            assert!(matches!(error, RowsError::Undecodable { index: 99, .. }), "{error}");
+            assert!(batch.into_changes().is_empty());
+        }
     }
-    assert_eq!(machine.rows, before);
 }
 
 #[test]
