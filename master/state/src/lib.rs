@@ -27,6 +27,7 @@
 //! | `history` | the old values of rows that snapshots still see |
 //! | [`read`], `lookup` | queries, and the reads that commands share with them |
 //! | [`key`], [`rows`], `tx` | what is stored, and the transaction in which a command reads and changes it |
+//! | `migrate` | what exists only for the logs and rows of earlier releases |
 //! | [`check`], `assertions` | checking the invariants, of the whole state and during each command |
 //!
 //! Invariants, checked by [`check`] after every test program:
@@ -56,6 +57,7 @@ pub mod key;
 pub mod leases;
 pub mod locks;
 mod lookup;
+mod migrate;
 pub mod mirrors;
 mod namespace;
 pub mod policies;
@@ -72,7 +74,7 @@ mod wiring;
 pub mod write_back;
 
 pub use cluster::deadlines::TICK_ROWS_MAX;
-pub use cluster::level::{LEVEL_FIRST, LEVEL_KNOWN};
+pub use cluster::level::LEVEL_KNOWN;
 pub use cluster::servers::DAMAGE_TEXT_BYTES_MAX;
 pub use cluster::{conditions, events, level, roots, sessions, settings};
 pub use commands::client_command;
@@ -101,6 +103,7 @@ use key::{
     Body, Clock, ClockKey, Cluster, ClusterKey, Counters, CountersKey, INO_FIRST, Inode, InodeKey, Key, Level,
     LevelKey, Total, TotalKey,
 };
+use migrate::levels::{Added, LEVEL_FIRST};
 use namespace::{attributes, edits, link_changes, names, quotas, snapshots, totals, trash};
 use rows::{Batch, Confined, Rows, RowsError, Symlinks};
 use tx::ApplyError;
@@ -132,9 +135,9 @@ pub fn apply(batch: &mut Batch<'_>, at: LogAt, command: &Command) -> Result<Repl
         });
     };
     level::check_known(world.level)?;
-    if command.needs_level() > world.level {
+    if world.level < LEVEL_KNOWN && command.needs_upgrade() {
         return Ok(Reply(Err(Refusal::Level {
-            needs: command.needs_level(),
+            needs: LEVEL_KNOWN,
             level: world.level,
         })));
     }
@@ -283,9 +286,9 @@ fn describe<'a>(
     let client = Client {
         sender,
         session: request.request.session,
-        wall_ms: (world.level > LEVEL_FIRST).then_some(request.wall_ms),
+        wall_ms: (world.level >= Added::ChangeTimes.level()).then_some(request.wall_ms),
         umask: fields.umask,
-        applies_permissions: world.level >= gabion_protocol::Feature::Permissions.level()
+        applies_permissions: world.level >= Added::Permissions.level()
             && !fields.verbatim
             && !is_copy,
         claims_files: fields.claims,

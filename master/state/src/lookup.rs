@@ -46,6 +46,14 @@ pub fn level(rows: &dyn Rows) -> Result<u32, RowsError> {
     Ok(key::get(rows, &LevelKey)?.map_or(0, |level| level.level))
 }
 
+/// Returns whether the upgrade to this release is finished.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn is_upgraded(rows: &dyn Rows) -> Result<bool, RowsError> {
+    Ok(level(rows)? >= gabion_protocol::hello::LEVEL_MAX)
+}
+
 /// Returns the live inode `ino` as a request sees it that names it by its number. The result must not be stored.
 ///
 /// Of several names, the most useful one is its [`Inode::parent`]. A file that is kept open has no name at all, even if

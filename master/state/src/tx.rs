@@ -127,6 +127,12 @@ impl<'b> Tx<'b> {
         &self.batch
     }
 
+    /// Returns whether the upgrade to this release is finished. Until then, masters of the previous release apply the same log, so
+    /// every command must have the outcome that it has there.
+    pub(super) fn is_upgraded(&self) -> bool {
+        self.world.level >= gabion_protocol::hello::LEVEL_MAX
+    }
+
     /// Returns state time.
     pub(super) fn now(&self) -> StateTime {
         self.world.now
@@ -138,7 +144,7 @@ impl<'b> Tx<'b> {
         key::Now { wall_ms, state }
     }
 
-    /// Returns [`Self::clocks`] for a client's command, from feature level 2 on.
+    /// Returns [`Self::clocks`] for a client's command.
     pub(super) fn client_clocks(&self) -> key::Now {
         self.clocks(self.command.change_ms().unwrap_or_default())
     }

@@ -43,8 +43,6 @@ pub struct SweepInput<'a> {
     pub now: Duration,
     /// State time.
     pub state_now: StateTime,
-    /// The cluster's feature level.
-    pub level: u32,
     /// The random seed for placement.
     pub seed: u64,
 }

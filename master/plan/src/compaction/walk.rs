@@ -102,10 +102,6 @@ impl Subject<'_> {
         round.scene.state_now.0.saturating_sub(self.mark.changed.0) < QUIET_MS
     }
 
-    fn may_have_waste(&self, round: &Round<'_>) -> bool {
-        compaction::may_have_waste(self.content, round.scene.level)
-    }
-
     /// Returns the length that a new chunk should not exceed.
     fn bytes_max(&self) -> u64 {
         self.content.chunk_bytes.min(CHUNK_BYTES_DEFAULT)
@@ -169,7 +165,7 @@ impl Walk {
                 }
                 Stage::Judging(census) => {
                     round.rows_left -= 1;
-                    if subject.may_have_waste(round)
+                    if compaction::may_have_waste(subject.content)
                         && let Some(used) = census.pop()
                     {
                         if let Some(chunk) = read::chunk(round.rows, used.0)? {
@@ -259,7 +255,7 @@ impl Walk {
         parts: &mut [RunExtent],
     ) -> Planned {
         let is_busy = subject.is_busy(round);
-        let is_overwritten = is_busy && subject.may_have_waste(round);
+        let is_overwritten = is_busy && compaction::may_have_waste(subject.content);
         // A writer has the servers to itself until there is a page of extents. Compaction takes a fifth of the rate at which
         // one file can be appended to, and most files are quiet before that.
         let waiting = if is_overwritten {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use gabion_protocol::Feature;
 use gabion_protocol::access::{DirectoryGrant, Right, history_of};
 use gabion_protocol::health::Event;
 use gabion_protocol::keys::{Identity, Role, is_key_name, split_delegate, split_guest};
@@ -10,11 +9,11 @@ use gabion_protocol::limits::{GRANT_PATH_BYTES_MAX, GRANTS_MAX, KEYS_PER_CHANGE_
 use gabion_protocol::messages::master::KeyChange;
 
 use super::keys;
+use crate::migrate::levels::{Added, predates};
 use crate::cluster::events::{self, HealthChange};
 use crate::commands::reply::{MirrorRefusal, Outcome, Refusal};
 use crate::key::{self, AccessPolicyKey, KeyRestriction, KeyRestrictionKey, KeyUsesKey, SuspensionKey};
 use crate::locks::holders;
-use crate::lookup;
 use crate::mirrors::takeover::standing;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most};
@@ -91,9 +90,9 @@ pub fn effects(rows: &dyn Rows, by: &Identity, change: &KeyChange) -> Result<Vec
             }
         }
     }
-    let has_guests = lookup::level(rows)? >= Feature::Takeover.level();
-    let has_delegates = lookup::level(rows)? >= Feature::SignIn.level();
-    let has_histories = lookup::level(rows)? >= Feature::TreeRestores.level();
+    let has_guests = !predates(rows, Added::Takeover)?;
+    let has_delegates = !predates(rows, Added::SignIn)?;
+    let has_histories = !predates(rows, Added::TreeRestores)?;
     let effect = |holder: Identity| {
         let is_guest = has_guests && holder.role == Role::Client && split_guest(&holder.id).is_some();
         let is_delegate = has_delegates && holder.role == Role::Client && split_delegate(&holder.id).is_some();

@@ -1,10 +1,10 @@
 //! Limits the sessions and uploads of each confined key. The cluster has no limit for them, and no quota counts them, so one key
 //! could otherwise fill the masters' disks.
 
-use gabion_protocol::Feature;
 use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::{KEY_SESSIONS_MAX, KEY_UPLOADS_MAX};
 
+use crate::migrate::levels::Added;
 use crate::commands::refusal::{Refusal, SharedTable};
 use crate::key::{Charge, ChargeKey, Held, Holdings, HoldingsKey};
 use crate::rows::RowsError;
@@ -12,7 +12,7 @@ use crate::tx::{ApplyError, Tx};
 
 /// Counts `held` for the confined `key`, or refuses it if the key has reached its limit.
 pub(crate) fn charge(tx: &mut Tx<'_>, key: &Identity, held: Held) -> Result<(), ApplyError> {
-    if tx.world.level < Feature::SharedTables.level() {
+    if tx.predates(Added::SharedTables) {
         return Ok(());
     }
     let (table, limit) = match held {

@@ -4,7 +4,6 @@
 //! the path that gives the key the most rights. An inode that the key cannot see is reported as gone, so that the answer does not
 //! reveal whether it exists.
 
-use gabion_protocol::Feature;
 use gabion_protocol::access::hidden::HIDDEN_PREFIX;
 use gabion_protocol::access::{Reach, Right, S3_SECRET_ATTRIBUTE};
 use gabion_protocol::ids::{ChunkId, Ino};
@@ -13,6 +12,7 @@ use gabion_protocol::path::FsPath;
 
 use super::paths::Need;
 use super::{keys, past};
+use crate::migrate::levels::Added;
 use crate::commands::reply::Refusal;
 use crate::key::{
     self, Attributes, FormerPath, FormerPathKey, InodeKey, Parent, SessionOwner, SessionOwnerKey, TrashKey,
@@ -100,7 +100,7 @@ pub(crate) fn allows(rows: &dyn Rows, ino: Ino, right: Right) -> Result<bool, Ro
 /// Stores the last path of an inode that is kept after it was unlinked. Without restricted keys nobody would read the row, so
 /// it is then stored only for a file that `is_kept_open`, which may outlast the first grant.
 pub(crate) fn remember_path(tx: &mut Tx<'_>, ino: Ino, path: &FsPath, is_kept_open: bool) -> Result<(), RowsError> {
-    if tx.world.level >= Feature::Access.level() && (is_kept_open || keys::policy(tx.rows())?.is_some()) {
+    if !tx.predates(Added::Access) && (is_kept_open || keys::policy(tx.rows())?.is_some()) {
         tx.put(&FormerPathKey(ino), &FormerPath(path.clone()));
     }
     Ok(())

@@ -1,8 +1,7 @@
 //! Keeps a key that may only write from destroying the snapshots, the versions and the trash that protect against it.
 //!
-//! These rules apply from [`Feature::SafeDefaults`] on. Older logs are replayed without them.
+//! These rules apply once the upgrade is finished.
 
-use gabion_protocol::Feature;
 use gabion_protocol::access::{Right, Rights};
 use gabion_protocol::ids::Ino;
 use gabion_protocol::path::FsPath;
@@ -15,7 +14,7 @@ use crate::versions::index;
 
 /// Returns the right that destroying a version needs.
 pub(crate) fn right_to_destroy(tx: &Tx<'_>) -> Right {
-    match tx.world.level >= Feature::SafeDefaults.level() {
+    match tx.is_upgraded() {
         true => Right::Manage,
         false => Right::Write,
     }
@@ -24,7 +23,7 @@ pub(crate) fn right_to_destroy(tx: &Tx<'_>) -> Right {
 /// Returns the rights of the sender if they are too few to destroy what protects `path`, which must not contain symlinks.
 fn lacking<'a>(tx: &'a Tx<'_>, path: &FsPath) -> Option<&'a Rights> {
     let rights = tx.rows().rights();
-    rights.filter(|rights| tx.world.level >= Feature::SafeDefaults.level() && !rights.allows(Right::Manage, path))
+    rights.filter(|rights| tx.is_upgraded() && !rights.allows(Right::Manage, path))
 }
 
 /// Refuses the command unless the sender may destroy what protects `path`.

@@ -3,7 +3,6 @@
 //! Such a key may add an entry only while it has fewer than remain free. It can thus fill half of an empty table, and the next key
 //! half of the rest. A key with full access has no such limit, because it can destroy the others' files anyway.
 
-use gabion_protocol::Feature;
 use gabion_protocol::access::Right;
 use gabion_protocol::health::Subjects;
 use gabion_protocol::ids::Ino;
@@ -12,6 +11,7 @@ use gabion_protocol::limits::SNAPSHOTS_MAX;
 use gabion_protocol::messages::master::mirrors::MIRRORS_MAX;
 
 use super::inodes;
+use crate::migrate::levels::Added;
 use crate::commands::refusal::{Refusal, SharedTable};
 use crate::history::pins;
 use crate::key::{self, FileCopyKey, Key as _, MirrorKey, SessionOwnerKey, SnapshotKey, TreeCopyKey};
@@ -28,7 +28,7 @@ pub(crate) fn used_up(
     count: impl FnOnce(&Identity) -> Result<usize, RowsError>,
 ) -> Result<Option<usize>, RowsError> {
     let free = limit.saturating_sub(used);
-    let applies = tx.world.level >= Feature::SharedTables.level() && tx.rows().rights().is_some();
+    let applies = !tx.predates(Added::SharedTables) && tx.rows().rights().is_some();
     match tx.command.sender().filter(|_| applies && (1..=used).contains(&free)) {
         Some(sender) => Ok(Some(count(&sender.key)?).filter(|held| *held >= free)),
         None => Ok(None),

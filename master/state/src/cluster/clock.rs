@@ -4,6 +4,7 @@ use gabion_protocol::ids::StateTime;
 
 use super::deadlines::TICK_ROWS_MAX;
 use super::{conditions, sessions};
+use crate::migrate::levels::Added;
 use crate::commands::reply::Outcome;
 use crate::files::upload_end;
 use crate::history::prune;
@@ -44,7 +45,7 @@ pub(crate) fn tick(tx: &mut Tx<'_>, advance_ms: u64) -> Result<Outcome, RowsErro
 /// Reclaims unlinked files and directories that are due, once no client reads them; returns whether more is due.
 /// `swept` stands for both indexes by deadline, because the stored clock has only one field for them.
 fn reclaim(tx: &mut Tx<'_>, swept: &mut StateTime) -> Result<bool, RowsError> {
-    if tx.world.level < unlinked::LEVEL {
+    if tx.predates(Added::UnlinkedReaders) {
         return reclaim::reclaim_due(tx, swept, TICK_ROWS_MAX);
     }
     let mut unlinked_swept = *swept;

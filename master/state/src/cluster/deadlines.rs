@@ -1,6 +1,5 @@
 //! Deadlines by state time: which rows are due, and how long data waits for clients that read it.
 
-use gabion_protocol::Feature;
 use gabion_protocol::ids::StateTime;
 use gabion_protocol::limits::READ_TOKEN_MS;
 
@@ -11,9 +10,6 @@ use crate::tx::Tx;
 /// Rows of each kind that a tick processes: it keeps the log entry a matter of a few milliseconds, because all others
 /// wait for it.
 pub const TICK_ROWS_MAX: usize = 200;
-
-/// The first feature level at which unlinked files wait for their readers.
-pub const READERS_LEVEL: u32 = Feature::UnlinkedReaders.level();
 
 /// Returns how long a client's token to read a chunk is valid, in milliseconds.
 #[must_use]

@@ -8,7 +8,6 @@
 
 use std::cmp::Ordering;
 
-use gabion_protocol::Feature;
 use gabion_protocol::health::{Event, EventPage, EventsFrom, Severity};
 use gabion_protocol::ids::{StateTime, Timeline};
 use gabion_protocol::keys::Role;
@@ -16,6 +15,7 @@ use gabion_protocol::limits::{EVENT_KEEP_MS, EVENTS_MAX, EVENTS_PAGE, FINDING_DE
 use gabion_protocol::text::cut;
 use serde::{Deserialize, Serialize};
 
+use crate::migrate::levels::Added;
 use crate::commands::reply::Outcome;
 use crate::key::{
     self, EventCount, EventCountKey, EventKey, HealthLog, HealthLogKey, Key as _, Mute, OpenFinding, StoredEvent,
@@ -24,8 +24,6 @@ use crate::key::{
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most, if_allowed};
 
-/// The feature level from which on events are kept.
-pub const LEVEL: u32 = Feature::Events.level();
 /// Most open findings, and most mutes: several times the number of checks.
 const CODES_MAX: usize = 64;
 /// Daily samples of the bytes in use that are kept.
@@ -92,7 +90,7 @@ pub(crate) fn record(tx: &mut Tx<'_>, event: &Event, change: &HealthChange) -> R
     }
     at_most(log.open.len().max(log.mutes.len()), CODES_MAX)?;
     if let HealthChange::Usage { bytes } = change
-        && tx.world.level >= Feature::SpaceAccounting.level()
+        && !tx.predates(Added::SpaceAccounting)
     {
         let mut history = usage_history(tx.rows())?;
         history.push((tx.now(), *bytes));
@@ -193,7 +191,7 @@ pub fn health_log(rows: &dyn Rows) -> Result<HealthLog, RowsError> {
     Ok(key::get(rows, &HealthLogKey)?.unwrap_or_default())
 }
 
-/// Returns the daily samples of the bytes in use, the oldest first. Below [`Feature::SpaceAccounting`], they cover only a week.
+/// Returns the daily samples of the bytes in use, the oldest first. Older releases kept only a week.
 ///
 /// # Errors
 /// [`RowsError`] if the store fails or a row is damaged.

@@ -7,7 +7,6 @@
 //!
 //! Invariant: the limit never shortens a lock that exists.
 
-use gabion_protocol::Feature;
 use gabion_protocol::keys::Role;
 
 use crate::commands::reply::VersionRefusal;
@@ -24,7 +23,7 @@ pub(crate) fn check(tx: &Tx<'_>, ms: u64) -> Result<(), ApplyError> {
         .command
         .sender()
         .is_some_and(|sender| sender.key.role == Role::Client);
-    let default = (is_client && tx.world.level >= Feature::SafeDefaults.level()).then_some(CLIENT_LIMIT_MS);
+    let default = (is_client && tx.is_upgraded()).then_some(CLIENT_LIMIT_MS);
     match tx.get(&RetentionLimitKey)?.map(|limit| limit.0).or(default) {
         Some(limit_ms) if limit_ms < ms => Err(VersionRefusal::BeyondLimit { limit_ms }.into()),
         _ => Ok(()),

@@ -1,6 +1,5 @@
 //! Chunkservers: their registration, the replicas that they removed, and reports of damaged replicas.
 
-use gabion_protocol::Feature;
 use gabion_protocol::ids::{ChunkId, ReplicaId, ReplicaNumber, ServerId};
 use gabion_protocol::keys::{Identity, Role};
 use gabion_protocol::limits::{BATCH_ROWS_MAX, NAME_BYTES_MAX};
@@ -8,6 +7,7 @@ use gabion_protocol::messages::master::{Damage as Found, Registration};
 use gabion_protocol::text;
 
 use super::{conditions, roots};
+use crate::migrate::levels::Added;
 use crate::access::keys::{self, Standing};
 use crate::commands::reply::{Outcome, Refusal};
 use crate::key::{ChunkKey, Damage, DamageKey, Named, Server, ServerKey, ServerNameKey};
@@ -99,7 +99,7 @@ fn admit(tx: &mut Tx<'_>, server: ServerId, name: &str, registration: &Registrat
 /// Returns whether the chunkserver named `old` may continue as `new`.
 fn may_rename(tx: &Tx<'_>, old: &str, new: &str) -> Result<bool, RowsError> {
     let (role, id) = (Role::Chunkserver, old.to_owned());
-    Ok(tx.world.level >= Feature::RenamedServers.level()
+    Ok(!tx.predates(Added::RenamedServers)
         && keys::standing(tx.rows(), &Identity { role, id })? == Standing::Revoked
         && tx.get(&ServerNameKey(new.to_owned()))?.is_none())
 }

@@ -3,7 +3,6 @@
 //! Keys and values are text that only the leader interprets, so a new setting needs no new command. The defaults for files
 //! are the exception, because commands use them: they are stored as numbers, too.
 
-use gabion_protocol::Feature;
 use gabion_protocol::health::Event;
 use gabion_protocol::limits::{self, HEALTH_TEXT_BYTES_MAX};
 use serde::{Deserialize, Serialize};
@@ -14,8 +13,6 @@ use crate::key::{self, ClusterKey, FileDefaults, OperatorSettings, OperatorSetti
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most};
 
-/// The feature level from which settings can be changed.
-pub const LEVEL: u32 = Feature::Settings.level();
 /// Most settings that can be stored: several times the number that exist.
 const SETTINGS_MAX: usize = 256;
 

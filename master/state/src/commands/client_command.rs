@@ -2,15 +2,13 @@
 
 use std::fmt::Display;
 
-use gabion_protocol::Feature;
 use gabion_protocol::access::Right;
-use gabion_protocol::hello::LEVEL_FIRST;
 use gabion_protocol::ids::{Ino, RequestId};
 use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::mirrors::{MirrorAction, RoundAction};
 use gabion_protocol::messages::master::{
     AdminStateChange, AttributeChange, Change, ClientCommand as CommandIn, CopyFiles, Edit, EditAction, FileChange,
-    HolderCommand, LinkChange, Logged, QuotaChange, SizeHint, SnapshotChange, SpliceAt, Stage, TrashRef, TreeCopy,
+    HolderCommand, LinkChange, Logged, QuotaChange, SizeHint, SnapshotChange, SpliceAt, Stage, TreeCopy,
     VersionAction, WriteBack,
 };
 use gabion_protocol::path::FsPath;
@@ -65,8 +63,8 @@ pub struct Rules<'a> {
     pub(crate) written: [Option<&'a FsPath>; 2],
     /// What a confined key needs to send the command.
     pub(crate) access: Rule,
-    /// The feature level that the cluster must have before the command is logged.
-    pub(crate) level: u32,
+    /// Whether the previous release does not know the command.
+    pub(crate) needs_upgrade: bool,
     /// Whether the command uses space on the masters' disks permanently. Commands that free space or renew a lease do
     /// not.
     pub needs_space: bool,
@@ -77,14 +75,14 @@ pub struct Rules<'a> {
 }
 
 impl<'a> Rules<'a> {
-    /// Returns the rules of a command that does `words` to `object`, that the first release knows, and that neither changes a
+    /// Returns the rules of a command that does `words` to `object`, and that neither changes a
     /// path nor needs space. Until a row allows more, only a key that may manage `/` can send the command.
     fn new(words: &'static str, object: &'a dyn Display) -> Self {
         Self {
             action: [(words, object), ("", &"")],
             written: [None; 2],
             access: Rule::Everywhere(Right::Manage),
-            level: LEVEL_FIRST,
+            needs_upgrade: false,
             needs_space: false,
             operators_only: None,
             list: None,
@@ -109,8 +107,8 @@ impl<'a> Rules<'a> {
         self.access(Rule::Paths)
     }
 
-    fn needs_level(mut self, level: u32) -> Self {
-        self.level = self.level.max(level);
+    fn needs_upgrade(mut self, is_new: bool) -> Self {
+        self.needs_upgrade |= is_new;
         self
     }
 
@@ -165,11 +163,11 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
             on("record chunks of upload ", upload).access(Anybody).needs_space().list("seals", seals.len())
         }
         Is::SealSparse { upload, seals, .. } => {
-            on("record chunks of upload ", upload).access(Anybody).needs_space().list("seals", seals.len()).needs_level(Feature::Holes.level())
+            on("record chunks of upload ", upload).access(Anybody).needs_space().list("seals", seals.len())
         }
-        Is::ReserveQuota { upload, .. } => on("reserve quota for upload ", upload).access(Anybody).needs_level(Feature::UploadChanges.level()),
+        Is::ReserveQuota { upload, .. } => on("reserve quota for upload ", upload).access(Anybody),
         Is::PatchUpload { upload, changes, .. } => {
-            on("change upload ", upload).access(Anybody).needs_space().list("ranges", changes.ranges.len()).needs_level(Feature::UploadChanges.level())
+            on("change upload ", upload).access(Anybody).needs_space().list("ranges", changes.ranges.len())
         }
         Is::Commit { upload, seals, .. } => {
             on("commit upload ", upload).access(Paths).needs_space().list("seals", seals.len())
@@ -193,10 +191,7 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
         // Files in the trash stay, with rows that say how to restore them: only removing them for good frees space.
         Is::MoveToTrash { path, .. } => on("remove ", path).writes(path).needs_space(),
         Is::Restore { what, to } => {
-            let rules = on("restore ", what).access(Paths).needs_space().needs_level(match what {
-                TrashRef::Ino(_) | TrashRef::Path(_) => LEVEL_FIRST,
-                TrashRef::Within { .. } => Feature::TreeRestores.level(),
-            });
+            let rules = on("restore ", what).access(Paths).needs_space();
             if let Some(to) = to { rules.writes(to) } else { rules }
         }
         Is::EmptyTrash { entries } => on("empty the trash", &"").access(Paths).list("trash entries", entries.len()),
@@ -210,8 +205,7 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
                 let rules = on("set the schedule of ", path).writes(path).needs_space();
                 if schedule.iter().any(|rule| rule.locked) { rules.for_operators("lock snapshots") } else { rules }
             }
-        }
-        .needs_level(Feature::Schedules.level()),
+        },
 
         // Permission bits and times replace a row by another one.
         Is::SetAttributes { path, .. } => on("change ", path).writes(path),
@@ -222,11 +216,11 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
             AttributeChange::Remove { .. } | AttributeChange::DropPrivileges | AttributeChange::RequireRevision(_)
             | AttributeChange::RequireAncestor { .. } | AttributeChange::RequireInode(_) | AttributeChange::Implicit => on("change ", path).writes(path),
         }
-        .needs_level(attribute_level(change)),
+        .needs_upgrade(is_new(change)),
         Is::Link(LinkChange::Make { path, .. }) => on("create the symlink ", path).writes(path).needs_space(),
         Is::Link(LinkChange::SetAttributes { path, .. }) => on("change ", path).writes(path).needs_space(),
         Is::Link(LinkChange::ChangeAttributes { path, change }) => {
-            on("change ", path).writes(path).needs_space().needs_level(Feature::Edits.level()).needs_level(attribute_level(change))
+            on("change ", path).writes(path).needs_space().needs_upgrade(is_new(change))
         }
         Is::ChangeFile(FileChange { file, what, .. }) => match what {
             Change::Splice { at: SpliceAt::End | SpliceAt::Offset(_), seals, .. } => {
@@ -244,24 +238,24 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
             MirrorAction::Create(_) => on("create the mirror", &"").needs_space(),
             MirrorAction::Offer => on("take a snapshot of the mirror's source", &"").needs_space(),
             MirrorAction::Round { action: RoundAction::Apply(_), .. } => on("apply the changes", &"").needs_space(),
-            MirrorAction::Round { action: RoundAction::Revert(_), .. } => on("roll the mirror back", &"").needs_space().needs_level(Feature::MirrorRecovery.level()),
-            MirrorAction::Round { action: RoundAction::Import(_), .. } => on("store the other site's keys and settings", &"").needs_level(Feature::Takeover.level()),
-            MirrorAction::Takeover(_) => on("change what the mirror takes over", &"").needs_level(Feature::Takeover.level()),
+            MirrorAction::Round { action: RoundAction::Revert(_), .. } => on("roll the mirror back", &"").needs_space(),
+            MirrorAction::Round { action: RoundAction::Import(_), .. } => on("store the other site's keys and settings", &""),
+            MirrorAction::Takeover(_) => on("change what the mirror takes over", &""),
             MirrorAction::Attach | MirrorAction::Round { .. } => on("update the mirror", &""),
             MirrorAction::Confirm(_) | MirrorAction::Withdraw(_) => on("release a snapshot of the mirror's source", &""),
             MirrorAction::Remove | MirrorAction::SetMaxLag(_) | MirrorAction::Demote | MirrorAction::Promote
             | MirrorAction::Reverse { .. } => on("change the mirror", &""),
-            MirrorAction::Report(_) | MirrorAction::Allow(_) | MirrorAction::AcceptMove => on("change the mirror", &"").needs_level(Feature::MirrorRecovery.level()),
-            MirrorAction::Repair(_) => on("replace the lost data", &"").needs_space().needs_level(Feature::MirrorRecovery.level()),
+            MirrorAction::Report(_) | MirrorAction::Allow(_) | MirrorAction::AcceptMove => on("change the mirror", &""),
+            MirrorAction::Repair(_) => on("replace the lost data", &"").needs_space(),
         }
-        .access(Paths).needs_level(Feature::Mirrors.level()),
+        .access(Paths),
         Is::Mutate(mutations) => {
             let mut rules = match mutations.as_slice() {
                 [only] => edit_rules(&only.edit),
                 _ => on("apply a list of changes", &"").access(Paths),
             };
             rules.needs_space = mutations.iter().any(|mutation| edit_rules(&mutation.edit).needs_space);
-            mutations.iter().map(|mutation| edit_rules(&mutation.edit).level).fold(rules, Rules::needs_level).needs_level(Feature::Posix.level())
+            rules.needs_upgrade(mutations.iter().any(|mutation| edit_rules(&mutation.edit).needs_upgrade))
         }
 
         // The rows of holders are limited and temporary, and a program may need a lock before it can delete files.
@@ -270,23 +264,21 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
             HolderCommand::Open { .. } => on("register a holder of file locks", &"").access(Somewhere(Right::Read)),
             HolderCommand::Join(holder) => on("open a session for holder ", holder).access(Anybody),
             HolderCommand::Close(holder) => on("end holder ", holder).access(Anybody),
-        }
-        .needs_level(Feature::Locks.level()),
+        },
         Is::WriteBack(step) => match step {
             // A mount should not begin to queue changes that the masters have no space for.
             WriteBack::Delegate { directory, .. } => on("delegate directory ", directory).access(Inode(*directory, Right::Write)).needs_space(),
             WriteBack::DelegateWithSnapshots { directory, .. } => on("delegate directory ", directory).access(Inode(*directory, Right::Write))
-                .needs_space().needs_level(Feature::DelegatedSnapshots.level()),
+                .needs_space(),
             WriteBack::Return { .. } => on("return delegated directories", &"").access(Anybody),
             WriteBack::Reserve { .. } => on("reserve inode numbers", &"").access(Somewhere(Right::Write)),
-            WriteBack::Stall { .. } => on("report a stalled queue", &"").access(Anybody).needs_level(Feature::Stall.level()),
+            WriteBack::Stall { .. } => on("report a stalled queue", &"").access(Anybody),
             WriteBack::Store { mutations, .. } => {
                 let mut rules = on("store the queued changes", &"").access(Paths);
                 rules.needs_space = mutations.iter().any(|queued| edit_rules(&queued.mutation.edit).needs_space);
-                mutations.iter().map(|queued| edit_rules(&queued.mutation.edit).level).fold(rules, Rules::needs_level)
+                rules.needs_upgrade(mutations.iter().any(|queued| edit_rules(&queued.mutation.edit).needs_upgrade))
             }
-        }
-        .needs_level(Feature::WriteBack.level()),
+        },
 
         // A report adds one row for each damaged replica at most, and integrity must not wait for space. It deletes nothing,
         // so any reader may send it.
@@ -304,7 +296,7 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
             }
             None => on("salvage files", &""),
         }
-        .needs_space().needs_level(Feature::Salvage.level()).for_operators("salvage files")
+        .needs_space().for_operators("salvage files")
         .list("extents", steps.iter().map(|step| step.extents.len()).sum()),
         // Chunkservers are the operator's.
         Is::SetCondition { server, change, .. } => match change {
@@ -321,12 +313,7 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
 
 #[rustfmt::skip]
 fn edit_rules(edit: &Edit) -> Rules<'_> {
-    fn on<'a>(words: &'static str, object: &'a dyn Display) -> Rules<'a> {
-        Rules::new(words, object).needs_level(Feature::Edits.level())
-    }
-    fn posix<'a>(words: &'static str, object: &'a dyn Display) -> Rules<'a> {
-        Rules::new(words, object).needs_level(Feature::Posix.level()).needs_space()
-    }
+    let on = Rules::new;
     match &edit.action {
         EditAction::Mkdir { .. } | EditAction::Symlink { .. } | EditAction::CreateFile { .. } => on("create ", &edit.path).needs_space(),
         EditAction::Commit { seals, .. } => on("write ", &edit.path).needs_space().list("seals", seals.len()),
@@ -339,42 +326,27 @@ fn edit_rules(edit: &Edit) -> Rules<'_> {
         EditAction::Update => on("change ", &edit.path).needs_space(),
         EditAction::Write(write) if write.chunk.is_some() => on("change file ", &edit.base).needs_space(),
         EditAction::Write(_) | EditAction::KeepOpen | EditAction::Release => on("change file ", &edit.base),
-        EditAction::HardLink { .. } => posix("create the hard link ", &edit.path),
-        EditAction::CreateSpecial { .. } => posix("create ", &edit.path),
-        EditAction::CreateUnnamed { .. } => posix("create an unnamed file in directory ", &edit.base),
-        EditAction::Exchange { other, .. } => posix("exchange ", other).and(" and ", &edit.path),
-        EditAction::Share(_) => posix("copy into file ", &edit.base),
+        EditAction::HardLink { .. } => on("create the hard link ", &edit.path).needs_space(),
+        EditAction::CreateSpecial { .. } => on("create ", &edit.path).needs_space(),
+        EditAction::CreateUnnamed { .. } => on("create an unnamed file in directory ", &edit.base).needs_space(),
+        EditAction::Exchange { other, .. } => on("exchange ", other).and(" and ", &edit.path).needs_space(),
+        EditAction::Share(_) => on("copy into file ", &edit.base).needs_space(),
         EditAction::Version(action) => match action {
             VersionAction::Update(_) => on("change ", &edit.path).needs_space(),
             VersionAction::Delete { .. } => on("delete a version of ", &edit.path),
             VersionAction::AddMarker => on("remove ", &edit.path).needs_space(),
-            VersionAction::AddMarkerWithoutTrash => on("remove ", &edit.path).needs_space().needs_level(Feature::OrdinaryVersions.level()),
-            VersionAction::CheckRetention { .. } => on("lock ", &edit.path).needs_level(Feature::RetentionLimit.level()),
-            VersionAction::RestorePart { .. } => on("restore a directory to ", &edit.path).needs_space().needs_level(Feature::TreeRestores.level()),
-            VersionAction::MovePart { .. } => on("move a directory to ", &edit.path).needs_space().needs_level(Feature::OrdinaryVersions.level()),
-        }
-        .needs_level(Feature::Versions.level()),
-        EditAction::Allocate(_) => on("change file ", &edit.base).needs_level(Feature::AtomicCalls.level()),
+            VersionAction::AddMarkerWithoutTrash => on("remove ", &edit.path).needs_space(),
+            VersionAction::CheckRetention { .. } => on("lock ", &edit.path),
+            VersionAction::RestorePart { .. } => on("restore a directory to ", &edit.path).needs_space(),
+            VersionAction::MovePart { .. } => on("move a directory to ", &edit.path).needs_space(),
+        },
+        EditAction::Allocate(_) => on("change file ", &edit.base),
     }
     .writes(&edit.path)
-    .needs_level(edit.options.attributes.changes.iter().map(attribute_level).max().unwrap_or(LEVEL_FIRST))
+    .needs_upgrade(edit.options.attributes.changes.iter().any(is_new))
 }
 
-/// Returns the feature level that has introduced `change`.
-fn attribute_level(change: &AttributeChange) -> u32 {
-    match change {
-        AttributeChange::Owner { .. } | AttributeChange::Set { .. } | AttributeChange::Remove { .. } => LEVEL_FIRST,
-        AttributeChange::Create { .. }
-        | AttributeChange::Replace { .. }
-        | AttributeChange::DropPrivileges
-        | AttributeChange::InheritGroup
-        | AttributeChange::RequireInode(_) => Feature::AtomicCalls.level(),
-        AttributeChange::Versions(_) => Feature::Versions.level(),
-        AttributeChange::Inherit { .. } => Feature::Permissions.level(),
-        AttributeChange::Implicit => Feature::SafeDefaults.level(),
-        AttributeChange::Imported { .. } => Feature::ImportedVersions.level(),
-        AttributeChange::RequireRevision(_) | AttributeChange::RequireAncestor { .. } => {
-            Feature::HiddenAttributes.level()
-        }
-    }
+/// Returns whether the previous release does not know `change`.
+fn is_new(change: &AttributeChange) -> bool {
+    matches!(change, AttributeChange::Implicit)
 }

@@ -2,8 +2,7 @@
 //!
 //! An encoded command is a version byte and a postcard enum whose variants are only ever appended. It carries
 //! everything that `apply` must not find out by itself, because masters would differ: how much time has passed, the
-//! wall clock, and the chunkservers that the leader chose. Each command needs a feature level ([`crate::cluster::level`]): the
-//! leader logs nothing above the cluster's level, and `apply` refuses it too.
+//! wall clock, and the chunkservers that the leader chose. A new command must wait for the upgrade: see [`crate::cluster::level`].
 
 use gabion_protocol::health::Event;
 use gabion_protocol::ids::{ChunkId, ClusterId, Incarnation, Ino, ReplicaNumber, ServerId, Timeline};
@@ -179,8 +178,7 @@ pub enum Command {
         /// The event that reports the change. It is stored together with it.
         event: Event,
     },
-    /// A client's command with its sender, whose rights are checked when the command is applied. From
-    /// [`gabion_protocol::Feature::Access`] on, it is logged in place of [`Self::Client`].
+    /// A client's command with its sender, whose rights are checked when the command is applied.
     ClientAs {
         /// Who sent the command.
         sender: Sender,

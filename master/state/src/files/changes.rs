@@ -11,7 +11,6 @@
 //! Invariants: a log entry changes a bounded number of extents; only a file that hangs under the root or is kept
 //! open changes; the totals of the directories above count its current length.
 
-use gabion_protocol::Feature;
 use gabion_protocol::checksum::{self, RunningCrc};
 use gabion_protocol::ids::{Ino, SessionId};
 use gabion_protocol::limits::{BATCH_ROWS_MAX, FILE_BYTES_MAX, VERSION_EXTENTS_MAX};
@@ -19,6 +18,7 @@ use gabion_protocol::messages::master::{Change, FileChange, FileTime, Seal, Shar
 
 use super::uploads::{self, Owner};
 use super::{compaction, holes, write_leases};
+use crate::migrate::levels::Added;
 use crate::access::inodes;
 use crate::commands::reply::{Outcome, Refusal};
 use crate::key::{self, Body, ChunkKey, Content, Extent, ExtentKey, InodeKey, Key as _, Phase};
@@ -353,12 +353,12 @@ pub(crate) fn update(
     if cleared > 0 {
         compaction::mark_overwritten(tx, file, content)?;
     }
-    inode.generation = match tx.world.level >= Feature::GenerationWrap.level() {
+    inode.generation = match tx.predates(Added::GenerationWrap) {
         // Clients take generation 0 for a file that has not changed since its upload.
-        true => restored::generation_after(tx, file, inode.generation)
+        false => restored::generation_after(tx, file, inode.generation)
             .checked_add(1)
             .unwrap_or(1),
-        false => inode.generation.saturating_add(1),
+        true => inode.generation.saturating_add(1),
     };
     let now = tx.command.edit.time.unwrap_or_else(|| FileTime::from_ms(wall_ms));
     tx.set_modified(&mut inode, now);

@@ -18,11 +18,11 @@
 
 mod replacements;
 
-use gabion_protocol::Feature;
 use gabion_protocol::ids::{ChunkId, Ino, ServerId, StateTime};
 use gabion_protocol::limits::{CHUNK_BYTES_MAX, COMPACTION_INPUTS_MAX, COMPACTIONS_MAX};
 use gabion_protocol::messages::master::Seal;
 
+use crate::migrate::levels::Added;
 use crate::assertions::deduct;
 use crate::commands::reply::{Outcome, Refusal};
 use crate::history::SnapshotScope;
@@ -41,25 +41,6 @@ pub use crate::commands::plans::{CompactionPlan, CompactionStep, GatherPlan};
 
 /// The fewest adjacent extents that are worth merging. With fewer, reads are fast enough.
 pub const RUN_MIN: usize = 8;
-/// The feature level from which on a compaction may take extents that are not adjacent, and survives writes to some of them.
-pub const GATHER_LEVEL: u32 = Feature::Gather.level();
-
-impl GatherPlan {
-    /// Returns the step that begins the compaction at the feature level `level`. Below [`GATHER_LEVEL`], the plan must have
-    /// a single range.
-    #[must_use]
-    pub fn into_step(self, level: u32, begun_us: u64) -> CompactionStep {
-        match &self.ranges[..] {
-            [run] if level < GATHER_LEVEL => CompactionStep::Begin(CompactionPlan {
-                file: self.file,
-                from: run.start,
-                to: run.end,
-                targets: self.targets,
-            }),
-            _ => CompactionStep::Gather { plan: self, begun_us },
-        }
-    }
-}
 
 /// Carries out a step that the leader proposed.
 pub(crate) fn run(tx: &mut Tx<'_>, step: &CompactionStep) -> Result<Outcome, ApplyError> {
@@ -85,7 +66,7 @@ pub(super) fn mark_fragmented(tx: &mut Tx<'_>, file: Ino, content: &Content, sea
 
 /// Records that `file` has just lost bytes, if the chunks that it still uses may hold some of them.
 pub(super) fn mark_overwritten(tx: &mut Tx<'_>, file: Ino, content: &Content) -> Result<(), RowsError> {
-    if may_have_waste(content, tx.world.level) {
+    if may_have_waste(content) && !tx.predates(Added::Gather) {
         mark(tx, file)?;
     }
     Ok(())
@@ -94,8 +75,8 @@ pub(super) fn mark_overwritten(tx: &mut Tx<'_>, file: Ino, content: &Content) ->
 /// Returns whether compaction should look for unused bytes in the chunks of a file. A file keeps a known checksum until a
 /// part of it is overwritten or cut off.
 #[must_use]
-pub fn may_have_waste(content: &Content, level: u32) -> bool {
-    level >= GATHER_LEVEL && content.crc.is_none() && content.extents > 0
+pub fn may_have_waste(content: &Content) -> bool {
+    content.crc.is_none() && content.extents > 0
 }
 
 fn mark(tx: &mut Tx<'_>, file: Ino) -> Result<(), RowsError> {
@@ -106,7 +87,7 @@ fn mark(tx: &mut Tx<'_>, file: Ino) -> Result<(), RowsError> {
     Ok(())
 }
 
-/// Begins to compact the run of `plan`, which must consist of whole, adjacent extents.
+/// Begins to compact the run of `plan`, which must consist of whole, adjacent extents. Only old logs contain this step.
 fn begin(tx: &mut Tx<'_>, plan: &CompactionPlan) -> Result<(), ApplyError> {
     let file = plan.file;
     let content = admit(tx, file)?;

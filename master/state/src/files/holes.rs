@@ -1,19 +1,19 @@
 //! Files with holes: ranges that read as zeros and that no chunk holds. They count in the file's length and checksum
 //! like any bytes. From feature level 3 on, the inode also counts them, so that `du` in a mount needs no scan of extents.
 
-use gabion_protocol::Feature;
 use gabion_protocol::checksum;
 use gabion_protocol::limits;
 use gabion_protocol::messages::master::Seal;
 
 use super::uploads::{self, Owner};
+use crate::migrate::levels::Added;
 use crate::commands::reply::{Outcome, Refusal};
 use crate::key::Content;
 use crate::tx::{ApplyError, Tx, at_most};
 
 /// Records that a file has `gained` more bytes in holes and `lost` fewer.
 pub(crate) fn count(tx: &Tx<'_>, content: &mut Content, gained: u64, lost: u64) {
-    if tx.world.level >= Feature::HoleCounts.level() {
+    if !tx.predates(Added::HoleCounts) {
         // Older holes were not counted, so more bytes may be lost than were gained.
         content.holes = match gained.checked_sub(lost) {
             Some(more) => content.holes.saturating_add(more),

@@ -1,11 +1,11 @@
 //! How uploads end: the file appears at its path, or the upload is given up by its client or by the end of its lease.
 
-use gabion_protocol::Feature;
 use gabion_protocol::ids::{Ino, StateTime};
 use gabion_protocol::messages::master::Seal;
 
 use super::uploads::{Owner, record};
 use super::{compaction, file_copies, resumable, upload_targets};
+use crate::migrate::levels::Added;
 use crate::access::holdings;
 use crate::cluster::deadlines;
 use crate::commands::reply::{Outcome, Refusal};
@@ -41,7 +41,7 @@ pub(crate) fn commit(
     for chunk in &upload.open {
         chunks::abandon(tx, *chunk)?;
     }
-    if tx.world.level >= Feature::UploadChanges.level() {
+    if !tx.predates(Added::UploadChanges) {
         compaction::mark_overwritten(tx, owner.upload, &upload.content)?;
     }
     inode.body = Body::File(upload.content);

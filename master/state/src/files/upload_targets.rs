@@ -7,12 +7,12 @@
 //!
 //! All this needs feature level 2: below it such an upload fails.
 
-use gabion_protocol::Feature;
 use gabion_protocol::access::Reach;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::UploadOptions;
 use gabion_protocol::path::FsPath;
 
+use crate::migrate::levels::Added;
 use crate::access::paths::{self, Need};
 use crate::commands::reply::Refusal;
 use crate::key::{Upload, UploadTarget, UploadTargetKey};
@@ -25,7 +25,7 @@ use crate::tx::{ApplyError, Tx, if_allowed};
 
 /// Records the directory that the upload `ino` to `path` will appear in.
 pub(crate) fn record(tx: &mut Tx<'_>, ino: Ino, path: &FsPath, options: &UploadOptions) -> Result<(), RowsError> {
-    if tx.world.level < Feature::UploadTargets.level() {
+    if tx.predates(Added::UploadTargets) {
         return Ok(());
     }
     match find(tx.rows(), path, options.replace)? {

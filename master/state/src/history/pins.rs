@@ -1,18 +1,18 @@
 //! Stores the pins. Each snapshot has one, and so does each copy that takes several steps.
 //!
-//! Earlier releases list all pins in one row, which every command decodes. The first change of a pin at [`Feature::Schedules`] moves
+//! Earlier releases list all pins in one row, which every command decodes. The first change of a pin from feature level 4 on moves
 //! them into a row for each directory, and leaves a small summary.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-use gabion_protocol::Feature;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{LISTED_SNAPSHOTS_MAX, SNAPSHOTS_MAX};
 use gabion_protocol::messages::master::mirrors::MIRRORS_MAX;
 
 use super::prune;
 use super::scope::{SnapshotScope, inode_of};
+use crate::migrate::levels::Added;
 use crate::commands::refusal::{Refusal, SnapshotRefusal};
 use crate::key::{
     self, DirectoryPinsKey, InodeKey, Key as _, Kind, PinSummary, Revision, SnapshotRef, SnapshotRefs, SnapshotRefsKey,
@@ -154,8 +154,8 @@ pub(crate) fn add(tx: &mut Tx<'_>, root: Ino, at: Option<Revision>, origin: Orig
         SnapshotRefs::Indexed(summary) => {
             *origin.count(summary) += 1;
             let limit = match origin {
-                Origin::Copy if tx.world.level >= Feature::SharedTables.level() => WITH_COPIES_MAX,
-                Origin::Schedule | Origin::Mirror if tx.world.level >= Feature::MirrorRecovery.level() => {
+                Origin::Copy if !tx.predates(Added::SharedTables) => WITH_COPIES_MAX,
+                Origin::Schedule | Origin::Mirror if !tx.predates(Added::MirrorRecovery) => {
                     WITH_COPIES_MAX + MIRRORS_RESERVE
                 }
                 _ => SNAPSHOTS_MAX,
@@ -235,7 +235,7 @@ fn remove_one<T: PartialEq>(items: &mut Vec<T>, item: &T) -> bool {
 /// Returns the pins in the form that the feature level asks for. The caller must store the result.
 fn read_for_change(tx: &mut Tx<'_>) -> Result<SnapshotRefs, RowsError> {
     match read(tx.rows())? {
-        SnapshotRefs::Listed(pins) if tx.world.level >= Feature::Schedules.level() => {
+        SnapshotRefs::Listed(pins) if !tx.predates(Added::Schedules) => {
             pins.iter().try_for_each(|pin| index(tx, *pin))?;
             Ok(SnapshotRefs::Indexed(PinSummary {
                 scheduled: 0,

@@ -1,12 +1,11 @@
 //! Deletes the old values that no pin sees any more.
 //!
-//! From [`Feature::Schedules`] on, the leader scans history outside the log, and logs only the keys to delete. Below that level,
-//! the ticks scan it on every master.
+//! The leader scans history outside the log, and logs only the keys to delete. In logs below feature level 4, the ticks scan it.
 
-use gabion_protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::scope::SnapshotScope;
+use crate::migrate::levels::Added;
 use crate::cluster::deadlines::TICK_ROWS_MAX;
 use crate::commands::reply::Outcome;
 use crate::key::{self, HistoryKey, Key as _, OldValue, PruneRequest, PruneRequestKey, Pruning, PruningKey};
@@ -66,7 +65,7 @@ impl Scan {
 
 /// Records that a pin was removed, so that history is scanned again.
 pub(super) fn request(tx: &mut Tx<'_>) -> Result<(), RowsError> {
-    if tx.world.level >= Feature::Schedules.level() {
+    if !tx.predates(Added::Schedules) {
         tx.put(&PruneRequestKey, &PruneRequest(tx.moment()));
         return Ok(());
     }
@@ -94,7 +93,7 @@ pub(crate) fn apply(tx: &mut Tx<'_>, step: &PruneStep) -> Result<Outcome, ApplyE
     Ok(Outcome::Done)
 }
 
-/// Continues a scan that was requested below [`Feature::Schedules`] by at most `limit` rows. Returns whether more is to be done.
+/// Continues a scan that was requested below feature level 4 by at most `limit` rows. Returns whether more is to be done.
 pub(crate) fn in_tick(tx: &mut Tx<'_>, limit: usize) -> Result<bool, RowsError> {
     let Some(mut pruning) = tx.get(&PruningKey)? else {
         return Ok(false);

@@ -3,7 +3,6 @@
 //! A grant names a file by its inode number, and does not keep the file from being deleted. Numbers are never reused, so a
 //! grant on a deleted file harms nobody, and programs that still have the file open keep excluding each other.
 
-use gabion_protocol::Feature;
 use gabion_protocol::access::Right;
 use gabion_protocol::ids::HolderId;
 use gabion_protocol::keys::Identity;
@@ -12,11 +11,11 @@ use gabion_protocol::locks::{LockRange, LockTarget};
 use gabion_protocol::messages::master::GrantChange;
 
 use super::holders;
+use crate::migrate::levels::{Added, predates};
 use crate::access::inodes;
 use crate::access::keys::{self, Standing};
 use crate::commands::refusal::{Refusal, SharedTable};
 use crate::key::{self, HolderGrantKey, Key as _, KeyOnly, LockGrant, LockGrantKey, LockHolderKey};
-use crate::lookup;
 use crate::rows::{Confined, Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most};
 
@@ -89,7 +88,7 @@ fn require_room(rows: &dyn Rows, key: &Identity, grants: u64) -> Result<(), Appl
     at_most(grants as usize + 1, HOLDER_GRANTS_MAX)?;
     let is_due = grants > 0 && grants.is_multiple_of(HOLDER_GRANTS_STEP);
     if is_due
-        && lookup::level(rows)? >= Feature::SharedTables.level()
+        && !predates(rows, Added::SharedTables)?
         && matches!(keys::standing(rows, key)?, Standing::Confined(_))
     {
         let all = holders::page(rows, None, usize::MAX)?;

@@ -3,12 +3,12 @@
 //! Bytes enter a file only through a command. Refusing the commands of a holder's sessions is therefore the whole fence, and
 //! chunkservers need to know nothing about it.
 
-use gabion_protocol::Feature;
 use gabion_protocol::ids::{HolderId, SessionId};
 use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::{HOLDER_DESCRIPTION_BYTES_MAX, HOLDERS_MAX};
 use gabion_protocol::messages::master::{HOLDER_SEQUENCE_FIRST, HolderCommand};
 
+use crate::migrate::levels::Added;
 use crate::access::room;
 use crate::commands::client_command::{ClientCommand, ClientRequest};
 use crate::commands::refusal::SharedTable;
@@ -81,7 +81,7 @@ fn open(tx: &mut Tx<'_>, key: &Identity, description: &str, opened_ms: i64) -> R
 
 /// Refuses a command that is numbered as that of a holder, unless its session has joined a holder that still exists.
 pub(crate) fn check_fence(tx: &Tx<'_>, request: &ClientRequest) -> Result<(), ApplyError> {
-    if request.request.sequence < HOLDER_SEQUENCE_FIRST || tx.world.level < Feature::Locks.level() {
+    if request.request.sequence < HOLDER_SEQUENCE_FIRST || tx.predates(Added::Locks) {
         return Ok(());
     }
     let is_allowed = match tx.get(&SessionHolderKey(request.request.session))? {

@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use gabion_protocol::Feature;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::DEPTH_MAX;
 use gabion_protocol::messages::encode;
@@ -66,7 +65,7 @@ pub fn page<'a>(
         left,
         directories: BTreeMap::new(),
         visits_all: false,
-        reports_replicas: lookup::level(rows)? >= Feature::SafeDefaults.level(),
+        reports_replicas: lookup::is_upgraded(rows)?,
         changes: Vec::new(),
         last: None,
     };

@@ -5,7 +5,6 @@ use gabion_protocol::limits::{BATCH_ROWS_MAX, WRITE_RANGES_MAX};
 use gabion_protocol::messages::master::mirrors::ContentEnd;
 use gabion_protocol::messages::master::{ChangedRange, RangeChanges};
 
-use super::has_safe_defaults;
 use crate::commands::reply::{MirrorRefusal, Refusal};
 use crate::files::ranges;
 use crate::key::{self, ExtentKey, InodeKey, Key as _, WriteLeaseKey};
@@ -13,7 +12,7 @@ use crate::tx::{ApplyError, Tx, at_most};
 
 /// Returns whether `changes` leave the bytes of `file` as they are. The source sends those if only the number of replicas has changed.
 pub(super) fn is_unchanged(tx: &Tx<'_>, file: Ino, changes: &RangeChanges) -> Result<bool, ApplyError> {
-    if !has_safe_defaults(tx) || !changes.ranges.is_empty() || changes.chunk.is_some() {
+    if !tx.is_upgraded() || !changes.ranges.is_empty() || changes.chunk.is_some() {
         return Ok(false);
     }
     let content = tx.require(&InodeKey(file))?.file();

@@ -14,7 +14,7 @@ use gabion_protocol::path::FsPath;
 
 use super::kept::{self, Kept};
 use super::retained::Start;
-use super::{guard, has_safe_defaults, nodes, outside_links};
+use super::{guard, nodes, outside_links};
 use crate::commands::reply::Refusal;
 use crate::files::uploads;
 use crate::history;
@@ -167,7 +167,7 @@ impl Tree {
     }
 
     fn private_directory(&self, tx: &Tx<'_>) -> Result<Option<Ino>, ApplyError> {
-        let found = has_safe_defaults(tx)
+        let found = tx.is_upgraded()
             .then(|| tx.get(&self.private_entry()))
             .transpose()?;
         Ok(found.flatten().filter(|found| found.directory).map(|found| found.ino))
@@ -175,7 +175,7 @@ impl Tree {
 
     /// Returns the directory in which the entries of `parent` are parked, and creates it if necessary.
     fn parking_place(&self, tx: &mut Tx<'_>, parent: Ino) -> Result<Ino, ApplyError> {
-        if parent == self.root || !has_safe_defaults(tx) {
+        if parent == self.root || !tx.is_upgraded() {
             return Ok(self.root);
         }
         if let Some(private) = self.private_directory(tx)? {

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use gabion_protocol::Feature;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::mirrors::{MIRRORS_MAX, MirrorRole};
 
+use crate::migrate::levels::Added;
 use crate::commands::reply::{MirrorRefusal, Refusal};
 use crate::history::{self, inode_of};
 use crate::key::{
@@ -143,7 +143,7 @@ fn has_changed_only_hidden(tx: &Tx<'_>, ino: Ino) -> Result<bool, RowsError> {
             since: Revision::default(),
             ..attributes.unwrap_or_default()
         });
-    Ok(tx.world.level >= Feature::Takeover.level() && old != new && old.without_hidden() == new.without_hidden())
+    Ok(!tx.predates(Added::Takeover) && old != new && old.without_hidden() == new.without_hidden())
 }
 
 /// Clears the count of degraded chunks, which also changes through a copy that shares them.

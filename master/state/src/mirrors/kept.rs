@@ -2,11 +2,11 @@
 //!
 //! Only the superuser can enter such a directory, because its files have lost the directories that protected them.
 
-use gabion_protocol::Feature;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::mirrors::KEPT_PREFIX;
 use gabion_protocol::path::FsPath;
 
+use crate::migrate::levels::Added;
 use crate::cluster::events;
 use crate::commands::reply::Refusal;
 use crate::key::{DentryKey, InodeKey};
@@ -48,9 +48,9 @@ fn relocate(tx: &mut Tx<'_>, ino: Ino, parent: Ino, name: &str) -> Result<(), Ap
 }
 
 impl Kept {
-    /// Returns the place beside the directory `root` of `mirror`. There is none beside `/`, or below feature level 5.
+    /// Returns the place beside the directory `root` of `mirror`. There is none beside `/`, or in old logs.
     pub(super) fn beside(tx: &Tx<'_>, root: Ino, mirror: &str, wall_ms: i64) -> Result<Option<Self>, RowsError> {
-        if root == Ino::ROOT || tx.world.level < Feature::MirrorRecovery.level() {
+        if root == Ino::ROOT || tx.predates(Added::MirrorRecovery) {
             return Ok(None);
         }
         let (parent, mirror) = (tx.require(&InodeKey(root))?.parent.ino, mirror.to_owned());

@@ -44,14 +44,7 @@ mod sharing;
 mod spans;
 pub mod takeover;
 
-use gabion_protocol::Feature;
 
-use crate::tx::Tx;
 
 /// A command begins no further step after it has changed this many rows **[format]**, because other commands wait meanwhile.
 const ROWS_MAX: usize = 2000;
-
-/// Returns whether the cluster has [`Feature::SafeDefaults`].
-fn has_safe_defaults(tx: &Tx<'_>) -> bool {
-    tx.world.level >= Feature::SafeDefaults.level()
-}

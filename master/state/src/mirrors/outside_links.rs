@@ -2,11 +2,11 @@
 //!
 //! Invariant: a round never changes what a path outside the directory shows.
 
-use gabion_protocol::Feature;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::path::FsPath;
 
 use super::guard;
+use crate::migrate::levels::Added;
 use crate::key::{Attributes, AttributesKey, Dentry, DentryKey, Inode, InodeKey, Parent, TotalKey};
 use crate::namespace::entries;
 use crate::rows::RowsError;
@@ -18,7 +18,7 @@ use crate::versions::Slot;
 /// The names inside keep the inode, because the snapshots of the mirror lead to it.
 pub(super) fn separate(tx: &mut Tx<'_>, root: Ino, ino: Ino) -> Result<bool, RowsError> {
     let (mut inode, mut outside) = (tx.require(&InodeKey(ino))?, Vec::new());
-    if !inode.has_several_names() || tx.world.level < Feature::MirrorRecovery.level() {
+    if !inode.has_several_names() || tx.predates(Added::MirrorRecovery) {
         return Ok(false);
     }
     for name in inode.names() {
@@ -60,7 +60,7 @@ pub(super) fn separate(tx: &mut Tx<'_>, root: Ino, ino: Ino) -> Result<bool, Row
 
 /// Returns whether the hard link `inode` is still a version, although none of its remaining names is in a versioned directory.
 pub(super) fn has_stray_version(tx: &Tx<'_>, inode: &Inode) -> Result<bool, RowsError> {
-    Ok(tx.world.level >= Feature::MirrorRecovery.level()
+    Ok(!tx.predates(Added::MirrorRecovery)
         && inode.posix.was_linked
         && inode.has_name()
         && inode.versions.is_some()

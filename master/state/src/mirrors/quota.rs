@@ -4,10 +4,10 @@
 //! result that the round has announced. The round cannot finish with another result, and it loses this allowance if it does more work
 //! than that result can need.
 
-use gabion_protocol::Feature;
 use gabion_protocol::messages::master::mirrors::{MirrorEnd, MirrorSnapshot, RoundKind};
 
 use super::{ends, guard};
+use crate::migrate::levels::Added;
 use crate::key::TotalKey;
 use crate::namespace::quotas;
 use crate::tx::{ApplyError, Tx};
@@ -25,7 +25,7 @@ pub(crate) fn check(tx: &Tx<'_>, end: MirrorEnd) -> Result<(), ApplyError> {
     let row = tx.get(&ends::row_key(end))?;
     let state = row
         .map(|row| row.state)
-        .filter(|_| tx.world.level >= Feature::MirrorRecovery.level());
+        .filter(|_| !tx.predates(Added::MirrorRecovery));
     let Some((state, round)) = state.as_ref().and_then(|state| Some((state, state.round.as_ref()?))) else {
         return quotas::check(tx);
     };

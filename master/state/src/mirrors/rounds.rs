@@ -15,7 +15,7 @@ use super::pending::{self, Entered};
 use super::retained::{Start, later};
 use super::sharing::{self, Original};
 use super::takeover::buckets;
-use super::{ROWS_MAX, content, has_safe_defaults, rescue};
+use super::{ROWS_MAX, content, rescue};
 use crate::commands::reply::{MirrorRefusal, Refusal};
 use crate::history;
 use crate::invocation::Purpose;
@@ -152,7 +152,7 @@ fn enter(
                 .as_ref()
                 .is_none_or(|last| last.offset.is_none() && last.path.names().lt(path.names())) =>
         {
-            let is_new = matches!(entry.placement, Placement::New(_)) || !has_safe_defaults(tx);
+            let is_new = matches!(entry.placement, Placement::New(_)) || !tx.is_upgraded();
             if let Some(file) = new_file.filter(|_| is_new) {
                 take_reserved(reserved, file.ino)?;
             }
@@ -166,7 +166,7 @@ fn enter(
             }
             round.entries += 1;
             let ino = tree.change(tx, path, entry, new_file)?;
-            if let Some(ino) = ino.filter(|_| has_safe_defaults(tx)) {
+            if let Some(ino) = ino.filter(|_| tx.is_upgraded()) {
                 let entered = Entered {
                     ino,
                     depth: path.names().count(),
@@ -252,14 +252,14 @@ fn revert(
         };
         let wanted = history::require(tx.base(), &InodeKey(original.ino), Some(base))?;
         let has_same_bytes = original.ino == file && wanted.generation == tx.require(&InodeKey(file))?.generation;
-        if !(has_same_bytes && offset.is_none() && has_safe_defaults(tx)) {
+        if !(has_same_bytes && offset.is_none() && tx.is_upgraded()) {
             tree.start.keep(tx, file)?;
             let is_new = history::get(tx.base(), &InodeKey(file), Some(tree.start.revision))?.is_none();
             cursor.offset = sharing::share(tx, original, (file, is_new), offset.unwrap_or(0), tree.wall_ms)?;
         }
         if let Some(content) = wanted
             .file()
-            .filter(|_| cursor.offset.is_none() && has_safe_defaults(tx))
+            .filter(|_| cursor.offset.is_none() && tx.is_upgraded())
         {
             pending::set_replicas(tx, work, &tree.start, (file, content.replicas))?;
         }

@@ -1,6 +1,5 @@
 //! When and why an inode came to its place. Object stores need that to expire objects, and to remove directories with their last object.
 
-use gabion_protocol::Feature;
 use gabion_protocol::ids::{Ino, StateTime};
 use gabion_protocol::messages::master::{Age, DirectoryUse};
 use gabion_protocol::permissions::is_shown_by_mounts;
@@ -12,7 +11,7 @@ use crate::tx::Tx;
 
 /// Returns the value of [`Inode::placed`] for an inode that gets a name or new content in this command.
 pub(crate) fn now(tx: &Tx<'_>) -> Option<StateTime> {
-    (tx.world.level >= Feature::SafeDefaults.level()).then(|| tx.now())
+    tx.is_upgraded().then(|| tx.now())
 }
 
 /// Makes `directory` implicit if this command has created it.

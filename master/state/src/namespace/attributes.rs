@@ -1,7 +1,6 @@
 //! Owner, group and extended attributes of files, directories and symlinks. They belong to the inode: renames, the
 //! trash and restoring keep them. A file that replaces another inherits only its [`permissions`].
 
-use gabion_protocol::Feature;
 use gabion_protocol::access::hidden::{HIDDEN_PREFIX, STAMP_PREFIX};
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits;
@@ -11,6 +10,7 @@ use gabion_protocol::permissions::SETGID;
 
 use super::symlinks::{self, FinalSymlink};
 use super::{arrival, names, permissions, revisions};
+use crate::migrate::levels::Added;
 use crate::access::paths::Need;
 use crate::commands::reply::{Outcome, Refusal};
 use crate::hooks::AttributeEdit;
@@ -54,9 +54,9 @@ pub(crate) fn change_of(
     let row = AttributesKey(ino);
     let old = &tx.get(&row)?.unwrap_or_default();
     let mut attributes = old.clone();
-    let level = tx.world.level;
+    let allows_hidden = !tx.predates(Added::HiddenAttributes);
     for change in changes {
-        apply(&mut attributes, path, change, level)?;
+        apply(&mut attributes, path, change, allows_hidden)?;
         if let AttributeChange::Set { name, .. } = change
             && name.starts_with(STAMP_PREFIX)
         {
@@ -112,8 +112,8 @@ fn inherit_group(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, attributes: &mut Attr
     Ok(())
 }
 
-/// Makes one change of `attributes` at the feature `level`, or refuses it.
-fn apply(attributes: &mut Attributes, path: &FsPath, change: &AttributeChange, level: u32) -> Result<(), ApplyError> {
+/// Makes one change of `attributes`, or refuses it.
+fn apply(attributes: &mut Attributes, path: &FsPath, change: &AttributeChange, allows_hidden: bool) -> Result<(), ApplyError> {
     match change {
         AttributeChange::Owner { owner, group } => {
             for (slot, name) in [(&mut attributes.owner, owner), (&mut attributes.group, group)] {
@@ -146,7 +146,7 @@ fn apply(attributes: &mut Attributes, path: &FsPath, change: &AttributeChange, l
         | AttributeChange::Replace { name, value } => {
             let hidden = name.strip_prefix(HIDDEN_PREFIX);
             let chosen = hidden
-                .filter(|_| level >= Feature::HiddenAttributes.level())
+                .filter(|_| allows_hidden)
                 .unwrap_or(name);
             if chosen.is_empty() || name.len() > limits::NAME_BYTES_MAX || chosen.contains('\0') {
                 return Err(Refusal::AttributeName.into());

@@ -3,12 +3,12 @@
 //! Both belong to the directory's inode, and move with it. They remember the paths at which they have seen it, so that health can
 //! report another directory that takes one of those paths without the same protection.
 
-use gabion_protocol::Feature;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::mirrors::Displacement;
 use gabion_protocol::path::FsPath;
 
 use super::names;
+use crate::migrate::levels::Added;
 use crate::lookup;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{Tx, if_allowed};
@@ -22,7 +22,7 @@ fn path_of(rows: &dyn Rows, directory: Ino) -> Result<Option<FsPath>, RowsError>
 
 /// Adds the current path of `directory` to `paths`.
 pub(crate) fn remember(tx: &Tx<'_>, directory: Ino, paths: &mut Vec<FsPath>) -> Result<(), RowsError> {
-    if tx.world.level >= Feature::MirrorRecovery.level()
+    if !tx.predates(Added::MirrorRecovery)
         && let Some(path) = path_of(tx.rows(), directory)?
     {
         paths.retain(|known| *known != path);

@@ -2,7 +2,6 @@
 //!
 //! Mirrors, salvage and restores store the permissions that they bring, and inherit none.
 
-use gabion_protocol::Feature;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::{AttributeChange, without_privileges};
 use gabion_protocol::permissions::{
@@ -10,6 +9,7 @@ use gabion_protocol::permissions::{
     WINDOWS_ACL, decide,
 };
 
+use crate::migrate::levels::Added;
 use crate::commands::reply::Refusal;
 use crate::history;
 use crate::key::{Attributes, AttributesKey, Body, Inode, InodeKey, Revision};
@@ -39,11 +39,6 @@ fn write(permissions: &Permissions, inode: &mut Inode, attributes: &mut Attribut
     }
 }
 
-/// Returns whether the log entry follows the rules of release 0.4.0, in which a copy or a sync could open a file to more users.
-fn has_former_rules(tx: &Tx<'_>) -> bool {
-    tx.world.level < Feature::SafeDefaults.level()
-}
-
 /// Gives `ino` these `permissions` in place of the attributes `old`. The caller stores its `inode`.
 fn store(tx: &mut Tx<'_>, (ino, inode): (Ino, &mut Inode), old: &Attributes, permissions: &Permissions) {
     let mut new = old.clone();
@@ -59,9 +54,9 @@ fn store(tx: &mut Tx<'_>, (ino, inode): (Ino, &mut Inode), old: &Attributes, per
 
 /// Returns the mode that the `number` in a command stands for where nothing is inherited.
 pub(crate) fn plain_mode(tx: &Tx<'_>, number: u32) -> u32 {
-    match tx.world.level >= Feature::Permissions.level() {
-        true => NewMode::decode(number, NewEntry::File).mode,
-        false => number,
+    match tx.predates(Added::Permissions) {
+        false => NewMode::decode(number, NewEntry::File).mode,
+        true => number,
     }
 }
 
@@ -72,17 +67,17 @@ pub(crate) fn mode_for_copy(tx: &Tx<'_>, ino: Ino, inode: &Inode, at: Option<Rev
     }
     let attributes = history::get(tx.rows(), &AttributesKey(ino), at)?.unwrap_or_default();
     let source = read(inode, &attributes);
-    Ok(match has_former_rules(tx) {
-        true => NewMode::copy_at_level_5(&source),
-        false => NewMode::copy(&source, NewEntry::File, tx.command.umask()).encode(),
+    Ok(match tx.is_upgraded() {
+        false => NewMode::copy_at_level_5(&source),
+        true => NewMode::copy(&source, NewEntry::File, tx.command.umask()).encode(),
     })
 }
 
 /// Does what [`mode_for_copy`] does for a copy of a part of `ino`.
 pub(crate) fn mode_for_part(tx: &Tx<'_>, ino: Ino, inode: &Inode, at: Option<Revision>) -> Result<u32, RowsError> {
-    match has_former_rules(tx) {
-        true => Ok(inode.mode),
-        false => mode_for_copy(tx, ino, inode, at),
+    match tx.is_upgraded() {
+        false => Ok(inode.mode),
+        true => mode_for_copy(tx, ino, inode, at),
     }
 }
 
@@ -122,7 +117,7 @@ impl Origin {
             let directory = of(tx, self.directory, &tx.require(&InodeKey(self.directory))?)?;
             return Ok(decide(Intent::New(asked, Destination::In(&directory)), kind));
         };
-        if has_former_rules(tx) {
+        if !tx.is_upgraded() {
             asked.is_chosen |= NewMode::is_chosen_at_level_5(inode.mode) && replaced.acl().is_none();
             replaced.windows_acl = None;
         }
@@ -164,7 +159,7 @@ pub(super) fn mode_without_privileges(tx: &Tx<'_>, ino: Ino) -> Result<u32, Rows
 
 /// Clears the setuid and setgid bits of the file `ino` if `change` gives it an owner or a group, as `chown` does.
 pub(super) fn before_owner_change(tx: &mut Tx<'_>, ino: Ino, change: &AttributeChange) -> Result<(), RowsError> {
-    if matches!(change, AttributeChange::Owner { .. }) && tx.command.applies_permissions() && !has_former_rules(tx) {
+    if matches!(change, AttributeChange::Owner { .. }) && tx.command.applies_permissions() && tx.is_upgraded() {
         let (mut inode, mode) = (tx.require(&InodeKey(ino))?, mode_without_privileges(tx, ino)?);
         if inode.file().is_some() && inode.mode != mode {
             inode.mode = mode;

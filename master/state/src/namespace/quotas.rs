@@ -13,7 +13,6 @@
 
 use std::collections::BTreeMap;
 
-use gabion_protocol::Feature;
 use gabion_protocol::access::{Reach, Right};
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{DEPTH_MAX, PACKET_BYTES, SMALL_CHUNK_BYTES};
@@ -22,6 +21,7 @@ use gabion_protocol::path::FsPath;
 
 use super::symlinks::{self, FinalSymlink};
 use super::{names, totals};
+use crate::migrate::levels::Added;
 use crate::access::inodes;
 use crate::access::paths::{self, Need};
 use crate::commands::reply::{Outcome, Refusal};
@@ -122,7 +122,7 @@ pub(crate) fn check_except(tx: &Tx<'_>, is_excused: &Excuse<'_>) -> Result<(), A
                 continue;
             };
             // A removed directory grows with a file that it has a hard link to. Its quota must not stop writes to that file.
-            if tx.world.level >= Feature::Posix.level() && way_up(tx.rows(), directory)?.is_none() {
+            if !tx.predates(Added::Posix) && way_up(tx.rows(), directory)?.is_none() {
                 continue;
             }
             if is_excused(directory, is_bytes, after - limit)? {
@@ -270,7 +270,7 @@ fn place(rows: &dyn Rows, path: &FsPath) -> Result<Place, RowsError> {
 }
 
 /// Returns how many bytes an upload needs, and how many of them at least: those that are written already.
-fn needs(reservation: &Reservation, upload: &Upload, level: u32) -> (u64, u64) {
+fn needs(tx: &Tx<'_>, reservation: &Reservation, upload: &Upload) -> (u64, u64) {
     let recorded = upload.content.length;
     let open = (upload.open.len() as u64).saturating_mul(upload.content.chunk_bytes);
     let new = |length: u64| length.saturating_sub(reservation.replaced);
@@ -278,7 +278,7 @@ fn needs(reservation: &Reservation, upload: &Upload, level: u32) -> (u64, u64) {
         SizeHint::Growing => (new(recorded.saturating_add(open)), new(recorded)),
         SizeHint::Whole { length } => (new(length.max(recorded)), new(length.max(recorded))),
         // Each chunk is checked when it is appended. The reservation only has to refuse a full quota early.
-        SizeHint::Appended if level >= Feature::UploadChanges.level() => {
+        SizeHint::Appended if !tx.predates(Added::UploadChanges) => {
             (open.min(upload.open.len() as u64 * SMALL_CHUNK_BYTES), 0)
         }
         SizeHint::Appended => (open, 0),
@@ -380,7 +380,7 @@ fn fit(tx: &mut Tx<'_>, ino: Ino, upload: &Upload, is_granted: bool) -> Result<(
     if !may_reserve(tx, old.directory)? {
         return release(tx, ino);
     }
-    let (wanted, least) = needs(&old, upload, tx.world.level);
+    let (wanted, least) = needs(tx, &old, upload);
     let mut bytes = old.bytes;
     if bytes < wanted {
         let way = way_up(tx.rows(), old.directory)?.unwrap_or_default();

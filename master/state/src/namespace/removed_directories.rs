@@ -6,11 +6,11 @@
 
 use std::cmp::Reverse;
 
-use gabion_protocol::Feature;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::path::FsPath;
 
+use crate::migrate::levels::Added;
 use crate::key::{
     self, AttributesKey, DirectoryExpiryKey, Inode, Key as _, KeyOnly, NextDirectoryExpiry, NextDirectoryExpiryKey,
     RemovedDirectory, RemovedDirectoryKey, Revision, TrashPathKey, TrashTermsKey,
@@ -24,7 +24,7 @@ const YOUNG_MS: i64 = 60_000;
 /// Remembers `inode`, which has permanently lost the name `path`, if it is a directory from which the trash has files, or
 /// one that a mount removes.
 pub(super) fn remember(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, inode: &Inode) -> Result<(), RowsError> {
-    if !inode.is_directory() || tx.world.level < Feature::TreeRestores.level() {
+    if !inode.is_directory() || tx.predates(Added::TreeRestores) {
         return Ok(());
     }
     let below = [TrashPathKey::ALL, path.as_str().as_bytes(), b"/"].concat();

@@ -1,10 +1,9 @@
 //! Searches a small tree for directories, so that a request need not read an index of the whole cluster.
 
-use gabion_protocol::Feature;
 use gabion_protocol::ids::Ino;
 
+use crate::migrate::levels::{Added, predates};
 use crate::key::{self, DentryKey, Key as _};
-use crate::lookup;
 use crate::rows::{Rows, RowsError};
 
 /// Returns `top` and the directories below it in the order of their numbers. Only those are listed for which `may_lead_further` is
@@ -15,8 +14,8 @@ pub(crate) fn search(
     mut budget: usize,
     may_lead_further: impl Fn(Ino) -> Result<bool, RowsError>,
 ) -> Result<Option<Vec<Ino>>, RowsError> {
-    // What a command reads decides which delegations it recalls, so masters of different releases must read the same.
-    if lookup::level(rows)? < Feature::SharedTables.level() {
+    // What a command reads decides which delegations it recalls, so an old log must be replayed with the same reads.
+    if predates(rows, Added::SharedTables)? {
         return Ok(None);
     }
     let (mut found, mut next) = (vec![top], 0);

@@ -5,12 +5,12 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use gabion_protocol::Feature;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{DEPTH_MAX, LINKED_TOTALS_MAX, PATH_BYTES_MAX};
 use gabion_protocol::messages::master::FileTime;
 use gabion_protocol::path::FsPath;
 
+use crate::migrate::levels::Added;
 use crate::commands::reply::Refusal;
 use crate::key::{self, Body, Inode, InodeKey, Key, Parent, Total, TotalKey, TrashKey, TrashTotalKey, Value as _};
 use crate::rows::{Rows, RowsError};
@@ -93,7 +93,7 @@ struct EntryChange {
 impl EntryChange {
     /// Returns the change for an entry of this `weight`. `step` is 1 if it is added, and -1 if it is removed.
     fn of(tx: &Tx<'_>, weight: Weight, step: i64) -> Self {
-        let is_counted = weight.directories > 0 && tx.world.level >= Feature::Posix.level();
+        let is_counted = weight.directories > 0 && !tx.predates(Added::Posix);
         Self {
             time: tx.change_time(),
             subdirectories: if is_counted { step } else { 0 },

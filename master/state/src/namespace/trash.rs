@@ -11,7 +11,6 @@
 
 use std::cmp::Reverse;
 
-use gabion_protocol::Feature;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits;
 use gabion_protocol::messages::master::{AuditAction, TrashId, TrashRef};
@@ -25,6 +24,7 @@ pub(crate) use super::trash_rows::{path_key, terms, total};
 use super::trashed_trees::Found;
 use super::unlinked;
 use super::{entries, names, trashed_trees};
+use crate::migrate::levels::{Added, predates};
 use crate::access::paths::{self, Need};
 use crate::access::{audit, protection};
 use crate::assertions::deduct;
@@ -33,7 +33,6 @@ use crate::key::{
     self, ClockKey, DentryKey, Inode, InodeKey, Key as _, KeyOnly, ReclaimKey, TrashKey, TrashPathKey, TrashRecord,
     TrashTerms, TrashTermsKey,
 };
-use crate::lookup;
 use crate::posix::hard_links;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most, if_allowed};
@@ -122,7 +121,7 @@ fn stays_open(tx: &Tx<'_>, ino: Ino, inode: &Inode) -> Result<bool, RowsError> {
     let can_be_copied = inode
         .file()
         .is_some_and(|file| file.extents <= limits::COPY_EXTENTS_MAX as u64);
-    Ok(tx.world.level >= Feature::AtomicCalls.level()
+    Ok(!tx.predates(Added::AtomicCalls)
         && can_be_copied
         && unlinked::is_kept_open(tx.rows(), ino, tx.now())?)
 }
@@ -163,7 +162,7 @@ pub(crate) fn find(rows: &dyn Rows, what: &TrashRef) -> Result<(Ino, TrashRecord
         return Ok((ino, kept));
     }
     if let TrashRef::Path(path) = what
-        && lookup::level(rows)? >= Feature::TreeRestores.level()
+        && !predates(rows, Added::TreeRestores)?
         && let Some(found) = trashed_trees::search(rows, path, None)?.filter(|found| found.removal.path != *path)
     {
         return Err(Refusal::InTrashedDirectory {
@@ -200,7 +199,7 @@ pub(crate) fn restore(tx: &mut Tx<'_>, what: &TrashRef, to: Option<&FsPath>) -> 
     })?;
     let taken = tx.get(&DentryKey::new(parent, name))?.map(|taken| taken.ino);
     // An interrupted restore must continue where it has begun. A repeated command may now name a path inside that directory.
-    if tx.world.level >= Feature::TreeRestores.level()
+    if !tx.predates(Added::TreeRestores)
         && Cursor::of(tx, &found)?.is_some_and(|cursor| cursor.target == parent || Some(cursor.target) == taken)
     {
         return Err(VersionRefusal::WholeTree.into());

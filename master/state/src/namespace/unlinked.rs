@@ -16,18 +16,18 @@
 //! A file with hard links can lose its last path while removed directories still have entries for it. It is then kept open in the
 //! same way, but becomes an unlinked inode only when `reclaim` removes the last of those entries.
 //!
-//! All this needs feature level 2. Below it, unlinked inodes are reclaimed at once, and garbage chunks wait for tokens
+//! In logs of feature level 1, unlinked inodes are reclaimed at once, and garbage chunks wait for tokens
 //! that are valid for long.
 //!
 //! Invariant: an unlinked inode is whole, unless it is in the index of `reclaim` and due.
 
-use gabion_protocol::Feature;
 use gabion_protocol::access::Right;
 use gabion_protocol::ids::{Ino, StateTime};
 use gabion_protocol::limits::{DEPTH_MAX, KEEP_OPEN_MS, READ_GRACE_MS};
 use gabion_protocol::path::FsPath;
 
 use super::totals::Weight;
+use crate::migrate::levels::Added;
 use crate::access::inodes;
 use crate::cluster::deadlines;
 use crate::cluster::deadlines::TICK_ROWS_MAX;
@@ -42,7 +42,7 @@ use crate::replication::chunks;
 use crate::rows::{Rows, RowsError};
 use crate::tx::Tx;
 
-pub use crate::cluster::deadlines::{READERS_LEVEL as LEVEL, read_token_ms};
+pub use crate::cluster::deadlines::read_token_ms;
 
 /// The most inodes that one search examines, whether it looks for files without readers or for holes.
 const SCANNED_MAX: usize = 10 * TICK_ROWS_MAX;
@@ -63,7 +63,7 @@ fn grace_ms(settings: &Settings) -> u64 {
 pub(crate) fn keep(tx: &mut Tx<'_>, ino: Ino, inode: &Inode, path: Option<&FsPath>) -> Result<bool, RowsError> {
     let settings = tx.world.cluster.settings;
     let replicas = match &inode.body {
-        _ if tx.world.level < LEVEL => return Ok(false),
+        _ if tx.predates(Added::UnlinkedReaders) => return Ok(false),
         Body::File(content) => content.replicas,
         Body::Directory => settings.replicas,
         Body::Link { .. } | Body::Upload(_) => return Ok(false),
@@ -120,7 +120,7 @@ pub(crate) fn take_unnamed(tx: &mut Tx<'_>, ino: Ino) -> Result<bool, RowsError>
 fn remove_unnamed_row(tx: &mut Tx<'_>, ino: Ino) -> Result<bool, RowsError> {
     match tx
         .get(&KeptOpenKey(ino))?
-        .filter(|_| tx.world.level >= Feature::Posix.level())
+        .filter(|_| !tx.predates(Added::Posix))
     {
         Some(KeptOpen { until: deadline, .. }) => tx.remove(&UnlinkedKey { deadline, ino }),
         None => Ok(false),
@@ -311,13 +311,13 @@ pub struct Waiting {
     pub read: bool,
 }
 
-/// Returns which data waits for readers; none below the feature level at which it can be freed early. Checks a bounded
+/// Returns which data waits for readers. Checks a bounded
 /// number of rows.
 ///
 /// # Errors
 /// [`RowsError`] if the store fails or a row is damaged.
 pub fn waiting(rows: &dyn Rows) -> Result<Waiting, RowsError> {
-    if lookup::level(rows)? < LEVEL || crate::recovery::restored::is_open(rows)? {
+    if crate::recovery::restored::is_open(rows)? {
         return Ok(Waiting::default());
     }
     let now = lookup::now(rows)?;
@@ -411,7 +411,7 @@ pub fn open_file(rows: &dyn Rows, ino: Ino) -> Result<Option<OpenFile>, RowsErro
         return Ok(None);
     }
     let needs_extension = match (lost_top(rows, ino)?, lookup::cluster(rows)?) {
-        (Some(top), Some(cluster)) if lookup::level(rows)? >= LEVEL => {
+        (Some(top), Some(cluster)) => {
             // The client may come back only after its new tokens have expired, so most of the grace period must remain.
             // Requiring all of it would cost a log entry for every request.
             let needed_ms = stay_ms(&cluster.settings) - grace_ms(&cluster.settings) / 4;

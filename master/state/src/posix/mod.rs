@@ -1,4 +1,4 @@
-//! The changes that only a mount makes. They need feature level 3.
+//! The changes that only a mount makes.
 //!
 //! | module | subject |
 //! |---|---|

@@ -3,7 +3,6 @@
 //! Each mutation is an edit, and is carried out by the same code. A list therefore has the same effect as its mutations sent one
 //! by one, except that quotas are checked only at its end.
 
-use gabion_protocol::Feature;
 use gabion_protocol::access::{Reach, Right};
 use gabion_protocol::ids::{Ino, SessionId};
 use gabion_protocol::limits::{HARD_LINKS_MAX, MUTATED_ROWS_MAX, MUTATIONS_MAX};
@@ -12,6 +11,7 @@ use gabion_protocol::messages::master::{
 };
 use gabion_protocol::permissions::ACL_ATTRIBUTES;
 
+use crate::migrate::levels::Added;
 use crate::access::inodes;
 use crate::commands::reply::{Outcome, Refusal};
 use crate::key::InodeKey;
@@ -121,7 +121,7 @@ fn answer(tx: &Tx<'_>, edit: &Edit, applied: &Applied) -> Result<Mutated, RowsEr
     // The reply is stored, so it must be the same on all masters. A stamp of entries would not be.
     let acls = ACL_ATTRIBUTES
         .into_iter()
-        .filter(|_| tx.world.level >= Feature::Permissions.level());
+        .filter(|_| !tx.predates(Added::Permissions));
     let filter = AttributeFilter::computed(&[Computed::HoleBytes, Computed::Posix], acls);
     let other = match &edit.action {
         EditAction::Rename { from_base, from, .. } => Some((*from_base, from)),

@@ -1,6 +1,5 @@
 //! Entries together with their versions, times and attributes.
 
-use gabion_protocol::Feature;
 use gabion_protocol::access::hidden::HIDDEN_PREFIX;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{LISTED_ATTRIBUTES_BYTES_MAX, SNAPSHOT_DIRECTORY};
@@ -14,6 +13,7 @@ use gabion_protocol::permissions::is_shown_by_mounts;
 
 use super::handles::own_name;
 use super::{Place, ReadError, absolute, children, inode, snapshot_list};
+use crate::migrate::levels::{Added, predates};
 use crate::access::inodes;
 use crate::key::{
     self, AttributesKey, Delegation, DelegationKey, DentryKey, Inode, InodeKey, Key as _, Parent, Total, TotalKey,
@@ -42,7 +42,7 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
     } = *place;
     let mut entry = place.entry(rows, name)?;
     let parent = Some(inode.parent.ino).filter(|parent| ![ino, Parent::NOWHERE].contains(parent));
-    let has_posix = filter.wants(Computed::Posix) && lookup::level(rows)? >= Feature::Posix.level();
+    let has_posix = filter.wants(Computed::Posix);
     if is_bare {
         let time = FileTime::from_ms(entry.modified_ms);
         let stat = PosixStat {
@@ -54,7 +54,7 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
         };
         // Like a quota, the versioning of a directory applies to a key that may only use a part of it.
         let settings = inode.versioning().filter(|_| filter.wants(Computed::Versions));
-        let shows_settings = settings.is_some() && lookup::level(rows)? >= Feature::OrdinaryVersions.level();
+        let shows_settings = settings.is_some() && !predates(rows, Added::OrdinaryVersions)?;
         return Ok(Metadata {
             changed_ms: entry.modified_ms,
             parent,
@@ -91,7 +91,7 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
     // other clients see the directories below it too.
     let has_stamp = has_stamp && !matches!(key::get(rows, &DelegationKey(ino))?, Some(Delegation::Here { .. }));
     let has_stamp = has_stamp && !backlogs::exist(rows)?;
-    let has_revision = filter.wants(Computed::Revision) && lookup::level(rows)? >= Feature::HiddenAttributes.level();
+    let has_revision = filter.wants(Computed::Revision);
     Ok(Metadata {
         entry,
         generation: inode.generation,
@@ -183,8 +183,7 @@ fn add_path_revisions<'a>(
     filter: &AttributeFilter,
     found: &mut Metadata,
 ) -> Result<(), RowsError> {
-    let is_wanted = filter.wants(Computed::PathRevisions) && lookup::level(rows)? >= Feature::HiddenAttributes.level();
-    if !is_wanted {
+    if !filter.wants(Computed::PathRevisions) {
         return Ok(());
     }
     let (mut directory, mut revisions) = (Ino::ROOT, Vec::new());

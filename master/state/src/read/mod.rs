@@ -34,7 +34,7 @@ use super::namespace::{quotas, trash};
 use super::rows::{Rows, RowsError};
 pub use super::tx::ApplyError as ReadError;
 
-pub use super::lookup::{cluster, entry, entry_at, level, now, path_of, upload};
+pub use super::lookup::{cluster, entry, entry_at, is_upgraded, level, now, path_of, upload};
 pub use super::namespace::snapshots::Place;
 pub use super::replication::chunk_lookup::{
     chunk, chunk_info, chunks, damage, damage_reports, damage_reports_after, damaged, degraded, drop_orders,

@@ -13,7 +13,6 @@ mod missing;
 pub mod restored;
 pub mod salvage;
 
-use gabion_protocol::Feature;
 use gabion_protocol::health::Event;
 use gabion_protocol::ids::{ReplicaId, ServerId, Timeline};
 use gabion_protocol::keys::Identity;
@@ -23,6 +22,7 @@ pub use adoption::is_adoptable;
 pub use missing::missing_files;
 pub(crate) use missing::{is_readable, path_below};
 
+use crate::migrate::levels::Added;
 use super::cluster::events;
 use super::commands::reply::{Outcome, Refusal};
 use super::key::{
@@ -143,7 +143,7 @@ fn begin(tx: &mut Tx<'_>, timeline: Timeline, restored_ms: i64, state_of_ms: Opt
         removed_servers,
     };
     tx.put(&RestoreKey, &restore);
-    if tx.world.level >= Feature::Suspension.level() {
+    if !tx.predates(Added::Suspension) {
         // Access may have been closed since the rows were written.
         tx.put(&SuspensionKey, &Suspension);
         tx.put(&TokenTimelineKey, &TokenTimeline(timeline));

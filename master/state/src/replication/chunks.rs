@@ -7,6 +7,7 @@ use gabion_protocol::ids::{ChunkId, Generation, Ino, ReplicaNumber, ServerId, St
 use gabion_protocol::messages::master::Seal;
 
 use super::moves;
+use crate::migrate::levels::Added;
 use crate::assertions;
 use crate::cluster::deadlines;
 use crate::commands::reply::{GrantedChunk, Refusal};
@@ -290,13 +291,13 @@ pub(crate) fn fence(tx: &mut Tx<'_>, id: ChunkId) -> Result<(), RowsError> {
 }
 
 /// Makes a chunk garbage. Its replicas stay until no client has a valid token for them: a client that writes with one
-/// could create the file of a dropped replica again. From [`deadlines::READERS_LEVEL`] on they wait only for the
+/// could create the file of a dropped replica again. They wait only for the
 /// clients that may still use the chunk.
 fn mark_garbage(tx: &mut Tx<'_>, id: ChunkId, old: &Chunk, users: Users) -> Result<(), RowsError> {
     debug_assert!(old.references <= 1, "other extents still refer to chunk {id}: {old:?}");
     let settings = tx.world.cluster.settings;
     let wait_ms = match users {
-        _ if tx.world.level < deadlines::READERS_LEVEL => settings.token_ms,
+        _ if tx.predates(Added::UnlinkedReaders) => settings.token_ms,
         // At least one millisecond, so that the replicas are never dropped within this command: only at its end is it
         // known whether a snapshot still sees the chunk (see `add_reference`), which must not have lost its replicas by
         // then.

@@ -22,12 +22,12 @@
 
 use std::collections::BTreeSet;
 
-use gabion_protocol::hello::LEVEL_FIRST;
 use gabion_protocol::ids::{ChunkId, ReplicaNumber, ServerId};
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 
 use super::chunk_lookup;
 use super::chunks::{self, min_replicas};
+use crate::migrate::levels::Added;
 use crate::cluster::conditions;
 use crate::commands::reply::{Outcome, Refusal};
 use crate::erasure::stripes;
@@ -176,10 +176,9 @@ fn drop_replica(tx: &mut Tx<'_>, plan: &ReplicaDrop) -> Result<(), ApplyError> {
         Some(_) | None => old.wanted.max(1),
     };
     let others = conditions::other_good_replicas(tx.rows(), chunk, &old, plan.server)?;
-    // Masters of the first release count a server that was retired after the plan was made, and all must decide alike.
-    let left = match tx.world.level {
-        LEVEL_FIRST => others.len(),
-        _ => conditions::count_unretired(tx.rows(), &others)?,
+    let left = match tx.predates(Added::RetiredServers) {
+        true => others.len(),
+        false => conditions::count_unretired(tx.rows(), &others)?,
     };
     let left = u8::try_from(left).unwrap_or(u8::MAX);
     if left < needed {

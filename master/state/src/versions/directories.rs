@@ -3,12 +3,12 @@
 //! The archive repeats each directory that has old versions below it. When the real directory is removed or renamed, this *twin*
 //! gets its mode, its owner and its attributes. They thus last exactly as long as the versions do, and mirrors copy them.
 
-use gabion_protocol::Feature;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{ATTRIBUTES_BYTES_MAX, BATCH_ROWS_MAX};
 use gabion_protocol::path::FsPath;
 
 use super::slot::Slot;
+use crate::migrate::levels::Added;
 use crate::key::{self, Attributes, AttributesKey, DentryKey, Inode, InodeKey, Key as _};
 use crate::namespace::entries;
 use crate::rows::{Rows, RowsError};
@@ -114,7 +114,7 @@ impl Remembered {
 /// Remembers `inode`, which has just lost the name `path`, and the directories below it. Does nothing unless it is a directory with
 /// old versions.
 pub(crate) fn remember(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, inode: &Inode) -> Result<(), RowsError> {
-    if !inode.is_directory() || tx.command.is_mirror_round() || tx.world.level < Feature::TreeRestores.level() {
+    if !inode.is_directory() || tx.command.is_mirror_round() || tx.predates(Added::TreeRestores) {
         return Ok(());
     }
     let Some(slot) = Slot::of(tx.rows(), path)? else {
@@ -181,7 +181,7 @@ pub(super) fn recreate_above(tx: &mut Tx<'_>, slot: &Slot, at_ms: i64) -> Result
     let Some((above, _)) = slot
         .path
         .parent_and_name()
-        .filter(|_| tx.world.level >= Feature::TreeRestores.level())
+        .filter(|_| !tx.predates(Added::TreeRestores))
     else {
         return Ok(());
     };

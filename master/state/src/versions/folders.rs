@@ -3,13 +3,13 @@
 //! A folder has only the null version, and the archive cannot keep it. Its lock therefore forbids every change that would
 //! supersede it. The lock says nothing about the entries of the directory.
 
-use gabion_protocol::Feature;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::messages::master::{AttributeChange, VersionChange};
 
 use super::retention;
 use super::slot::Slot;
+use crate::migrate::levels::Added;
 use crate::commands::reply::VersionRefusal;
 use crate::key::{self, Attributes, DentryKey, InodeKey, Key as _};
 use crate::tx::{ApplyError, Tx};
@@ -18,7 +18,7 @@ use crate::tx::{ApplyError, Tx};
 pub(super) const MARKER: &str = "s3.directory";
 
 pub(crate) fn can_be_locked(tx: &Tx<'_>) -> bool {
-    tx.world.level >= Feature::FolderLocks.level()
+    !tx.predates(Added::FolderLocks)
 }
 
 /// Returns whether a directory with these `attributes` is a folder that can be locked.

@@ -52,7 +52,7 @@ pub use index::{archives_within, compliance_until};
 pub use slot::Slot;
 pub use transfer::{export, import};
 
-/// Returns whether the cluster has reached [`gabion_protocol::Feature::OrdinaryVersions`].
+/// Returns whether a versioned directory allows all that a plain one does. It does not in old logs.
 pub(crate) fn is_ordinary(tx: &crate::tx::Tx<'_>) -> bool {
-    tx.world.level >= gabion_protocol::Feature::OrdinaryVersions.level()
+    !tx.predates(crate::migrate::levels::Added::OrdinaryVersions)
 }

@@ -3,13 +3,13 @@
 
 use std::sync::LazyLock;
 
-use gabion_protocol::Feature;
 use gabion_protocol::access::hidden::HIDDEN_PREFIX;
 use gabion_protocol::access::s3::OBJECT_ACL;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::AttributeChange;
 
 use super::{folders, rules};
+use crate::migrate::levels::Added;
 use crate::commands::reply::VersionRefusal;
 use crate::key::{self, Attributes, AttributesKey, InodeKey};
 use crate::rows::RowsError;
@@ -68,8 +68,8 @@ pub(crate) fn before_replacement(tx: &mut Tx<'_>, file: Ino, changes: &[Attribut
 /// Removes the encoding, the ETag and the public access of `file` before a write, because they belong to other content.
 /// `replaced` has the ranges that the write overwrites or cuts off.
 pub(super) fn drop_outdated(tx: &mut Tx<'_>, file: Ino, replaced: &[(u64, u64)]) -> Result<(), RowsError> {
-    let (row, level) = (AttributesKey(file), tx.world.level);
-    if level < Feature::RewrittenObjects.level() || tx.command.is_mirror_round() {
+    let row = AttributesKey(file);
+    if tx.predates(Added::RewrittenObjects) || tx.command.is_mirror_round() {
         return Ok(());
     }
     let Some(mut attributes) = tx.get(&row)? else {
@@ -78,7 +78,7 @@ pub(super) fn drop_outdated(tx: &mut Tx<'_>, file: Ino, replaced: &[(u64, u64)])
     let mut is_changed = withdraw_public_access(tx, &mut attributes);
     let length = tx.require(&InodeKey(file))?.file().map_or(0, |content| content.length);
     let mut overwritten = replaced.iter().filter(|&&(from, to)| from < to.min(length));
-    if level < Feature::SafeDefaults.level() {
+    if !tx.is_upgraded() {
         is_changed |= overwritten.any(|(from, _)| *from == 0) && attributes.extended.remove(ENCODING).is_some();
     } else if overwritten.next().is_some() || length >= described_length(&attributes).unwrap_or(1) {
         // Anything else continues a copy. Programs such as tar set its attributes first, and then append its content.
@@ -114,7 +114,7 @@ pub(crate) fn after_change_of_owner(tx: &Tx<'_>, attributes: &mut Attributes, ch
 /// Makes an object private, and returns whether it was public. Its hidden record is emptied too, so that no copy of the ACL can
 /// publish it again.
 fn withdraw_public_access(tx: &Tx<'_>, attributes: &mut Attributes) -> bool {
-    if tx.world.level < Feature::SafeDefaults.level() {
+    if !tx.is_upgraded() {
         return false;
     }
     let record = attributes.extended.get_mut(RECORD.as_str()).map(std::mem::take);

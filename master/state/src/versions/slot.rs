@@ -1,6 +1,5 @@
 //! Finds the versioned directory above a path, and the versions at that path. No path here contains a symlink.
 
-use gabion_protocol::Feature;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::{
     SHORT_NAME_BYTES_MAX, VERSION_SEPARATOR, VERSIONS_DIRECTORY, VersionId, Versioning, archived_path, version_position,
@@ -8,6 +7,7 @@ use gabion_protocol::messages::master::{
 use gabion_protocol::path::FsPath;
 
 use super::index;
+use crate::migrate::levels::{Added, predates};
 use crate::commands::reply::{Refusal, VersionRefusal};
 use crate::key::{self, Dentry, DentryKey, Inode, InodeKey, Key as _, Parent, Version};
 use crate::lookup;
@@ -23,7 +23,7 @@ pub struct Slot {
     /// The length of that directory's path.
     root_bytes: usize,
     pub(crate) settings: Versioning,
-    /// Whether the feature level lets the archive hold the versions of long names.
+    /// Whether the archive can hold the versions of long names. It cannot in old logs.
     allows_long_names: bool,
 }
 
@@ -54,7 +54,7 @@ impl Slot {
                     root,
                     root_bytes,
                     settings,
-                    allows_long_names: lookup::level(rows)? >= Feature::OrdinaryVersions.level(),
+                    allows_long_names: !predates(rows, Added::OrdinaryVersions)?,
                 }));
             }
             let Some(name) = names.next() else { break };

@@ -7,13 +7,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gabion_protocol::Feature;
 use gabion_protocol::ids::{HolderId, Incarnation, Ino};
 use gabion_protocol::limits::DEPTH_MAX;
 use gabion_protocol::messages::master::{Edit, EditAction, MetadataRead, Query, SnapshotQuery, WriteBack};
 
 use super::backlogs;
 use super::footprint::Footprint;
+use crate::migrate::levels::Added;
 use crate::commands::client_command::{ClientCommand, ClientRequest};
 use crate::commands::reply::{Outcome, Refusal};
 use crate::history::{inode_of, pins};
@@ -173,7 +173,7 @@ pub(crate) fn check_command(
     let own = key::get(before, &SessionHolderKey(request.request.session))?.map(|joined| joined.0);
     let mut covers = Covers::new(before);
     let may_pass_stall = match request.op {
-        ClientCommand::RemoveSnapshot { .. } => tx.world.level >= Feature::DelegatedSnapshots.level(),
+        ClientCommand::RemoveSnapshot { .. } => !tx.predates(Added::DelegatedSnapshots),
         _ => only_removes(&request.op),
     };
     let removes = (result.is_ok() && may_pass_stall).then(|| changed(tx, Kind::Inode).collect::<Vec<_>>());

@@ -1,6 +1,5 @@
 //! File locks: two holders are never granted conflicting ranges, and a holder that has ended changes nothing.
 
-use gabion_protocol::Feature;
 use gabion_protocol::access::Right;
 use gabion_protocol::locks::{LockClass, LockRange, LockRanges, LockTarget};
 use gabion_protocol::messages::master::{GrantChange, HOLDER_SEQUENCE_FIRST, HolderCommand, KeyChange};
@@ -22,7 +21,7 @@ fn machine() -> Machine {
     let mut machine = Machine::new();
     machine
         .apply(&Command::SetLevel {
-            level: Feature::Locks.level(),
+            level: 3,
         })
         .0
         .unwrap();

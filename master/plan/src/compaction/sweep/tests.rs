@@ -128,7 +128,6 @@ impl Sim {
             building,
             now: self.now,
             state_now: read::now(&self.machine.rows).unwrap(),
-            level: read::level(&self.machine.rows).unwrap(),
             seed: self.now.as_secs(),
         };
         self.sweep.round(&self.machine.rows, &scene).unwrap()
@@ -148,7 +147,7 @@ impl Sim {
             self.apply(CompactionStep::MarkFileDone { file, changed });
         }
         for plan in found.plans {
-            self.apply(plan.into_step(1, 0));
+            self.apply(CompactionStep::Gather { plan, begun_us: 0 });
         }
         for (chunk, row) in compaction::under_way(&self.machine.rows).unwrap() {
             let made = read::chunk(&self.machine.rows, chunk).unwrap().unwrap();
@@ -290,7 +289,7 @@ fn few_are_under_way_at_one_time_and_files_that_are_gone_are_forgotten() {
     }
     assert!(!found.plans.is_empty() && copies.values().all(|count| *count <= LOAD_MAX));
     for plan in found.plans {
-        sim.apply(plan.into_step(1, 0));
+        sim.apply(CompactionStep::Gather { plan, begun_us: 0 });
     }
     let merged: Vec<Ino> = compaction::under_way(&sim.machine.rows)
         .unwrap()

@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gabion_protocol::Feature;
 use gabion_protocol::access::hidden::{HIDDEN_PREFIX, STAMP_PREFIX};
 use gabion_protocol::access::s3::{ACL, BUCKET_PREFIX, CREATED, FIRST_STAMP, NEWEST_GUEST, NEWEST_KEY, POLICY};
 use gabion_protocol::ids::Ino;
@@ -11,6 +10,7 @@ use gabion_protocol::messages::master::mirrors::{Item, S3Place};
 use gabion_protocol::path::FsPath;
 
 use super::source::{BATCH, Candidates, Source};
+use crate::migrate::levels::Added;
 use crate::history;
 use crate::key::{self, Attributes, AttributesKey, Dentry, DentryKey, InodeKey, Key as _, Revision, Takeover};
 use crate::rows::{Rows, RowsError};
@@ -197,7 +197,7 @@ pub(super) fn install(
 /// Empties the record of each policy or ACL of the inode `ino` that the current step of a round has replaced. The record would otherwise
 /// pass for the newer value, and putting it again would bring back what the other site has withdrawn.
 pub(in crate::mirrors) fn outdate_records(tx: &mut Tx<'_>, ino: Ino) -> Result<(), RowsError> {
-    if tx.world.level < Feature::Takeover.level() {
+    if tx.predates(Added::Takeover) {
         return Ok(());
     }
     let Some(old) = key::get(tx.base(), &AttributesKey(ino))? else {

@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gabion_protocol::Feature;
 use gabion_protocol::access::{DirectoryGrant, Right, Rights, history_of, history_path};
 
 use gabion_protocol::keys::{Identity, Role, Secret, split_guest};
@@ -16,6 +15,7 @@ use gabion_protocol::path::FsPath;
 use super::source::{BATCH, Candidates, Source};
 use super::standing::{self, below};
 use super::table::{self, relative};
+use crate::migrate::levels::Added;
 use crate::access::keys;
 use crate::cluster::events;
 use crate::key::{AccessPolicyKey, KeyRestriction, KeyRestrictionKey, Takeover, TakeoverKey};
@@ -79,7 +79,7 @@ pub(super) fn item(
             is_outdated: key
                 .uses
                 .first()
-                .is_some_and(|last| last.kind.level < Feature::Takeover.level()),
+                .is_some_and(|last| last.kind.level < Added::Takeover.level()),
         }),
     }
 }

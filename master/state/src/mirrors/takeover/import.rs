@@ -11,7 +11,6 @@ use gabion_protocol::messages::master::mirrors::{
 use super::{guests, s3_keys, table};
 use crate::commands::reply::{MirrorRefusal, Refusal};
 use crate::key::{self, Taken, TakenKey, Takeover, TakeoverKey};
-use crate::mirrors::has_safe_defaults;
 use crate::rows::RowsError;
 use crate::tx::{ApplyError, Tx, at_most};
 
@@ -71,7 +70,7 @@ pub(in crate::mirrors) fn run(
         }
     }
     // Keys that have changed since the snapshot may be meant for later files, so they await a later round.
-    let keys_await = (is_target && has_safe_defaults(tx)).then_some(page.snapshot.max(page.age.1));
+    let keys_await = (is_target && tx.is_upgraded()).then_some(page.snapshot.max(page.age.1));
     for (place, (old, new)) in places {
         replace(
             tx,

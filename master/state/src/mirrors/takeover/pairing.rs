@@ -13,7 +13,6 @@ use super::{buckets, guests, rehearsal, table};
 use crate::cluster::events;
 use crate::commands::reply::{MirrorRefusal, Refusal};
 use crate::key::{self, Revision, Takeover, TakeoverKey};
-use crate::mirrors::has_safe_defaults;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most};
 
@@ -153,7 +152,7 @@ pub(in crate::mirrors) fn follow_role(
         }
         MirrorAction::Offer if is_paired == Some(true) => {
             // The target compares the age of the items with the snapshot, so a repeated offer must not make them look newer.
-            takeover.round_began = match state.offered.as_ref().filter(|_| has_safe_defaults(tx)) {
+            takeover.round_began = match state.offered.as_ref().filter(|_| tx.is_upgraded()) {
                 Some(offered) => offered.revision.max(takeover.round_began),
                 None => tx.moment().0,
             };

@@ -1,6 +1,5 @@
 //! Changes to keys, their limits, and commands that are in flight meanwhile.
 
-use gabion_protocol::Feature;
 use gabion_protocol::limits::{GRANT_PATH_BYTES_MAX, GRANTS_MAX, KEY_NAME_BYTES_MAX, KEYS_PER_CHANGE_MAX};
 use gabion_protocol::messages::master::{ConnectionKind, KeyUse};
 
@@ -119,39 +118,6 @@ fn a_command_without_a_sender_must_be_sent_again_once_a_key_is_restricted() {
     assert_eq!(machine.rows, before.rows);
     assert_eq!(machine.apply(&first), reply);
     assert_eq!(entry(machine.apply(&second).0).name, "b");
-}
-
-#[test]
-fn nothing_new_is_stored_below_the_feature_level() {
-    let mut machine = Machine::new();
-    machine
-        .apply(&Command::SetLevel {
-            level: Feature::Access.level() - 1,
-        })
-        .0
-        .unwrap();
-    let mut ann = KeyClient::new(&machine, "ann", 1);
-    let too_low = Err(Refusal::Level {
-        needs: Feature::Access.level(),
-        level: Feature::Access.level() - 1,
-    });
-    assert_eq!(ann.run(&mut machine, mkdir("/a")), too_low);
-    assert_eq!(
-        machine.change_keys_as(identity("root"), grant("ann", "/", Right::Read)),
-        too_low
-    );
-    assert_eq!(machine.apply(&Command::KeysUsed(Vec::new())).0, too_low);
-    for op in [
-        create("/a"),
-        rename("/a", "/b", true),
-        remove_but_keep_open("/b"),
-        create("/c"),
-        discard("/c"),
-    ] {
-        ann.client.run(&mut machine, op).unwrap();
-    }
-    let is_new = |row: &Vec<u8>| row[0] > key::Kind::KeptOpen as u8 || *row == key::AuditCounterKey.encode();
-    assert!(!machine.rows.0.keys().any(is_new));
 }
 
 #[test]

@@ -1,6 +1,5 @@
 //! A key that may only write cannot destroy snapshots, versions or the trash, and no client key can lock space for decades.
 
-use gabion_protocol::Feature;
 use gabion_protocol::messages::master::{
     DefaultRetention, FileTime, Mutation, MutationTimes, Retention, RetentionMode, RetentionPeriod, VersionAction,
     VersionChange, VersionId,
@@ -9,7 +8,7 @@ use gabion_state::settings::SettingUpdate;
 
 use super::*;
 
-const LEVEL: u32 = Feature::SafeDefaults.level();
+const LEVEL: u32 = 6;
 
 fn edit_at(at: &str, action: EditAction) -> ClientCommand {
     edit((Ino::ROOT, path(at)), action, ChangeOptions::default())

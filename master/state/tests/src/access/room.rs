@@ -1,6 +1,5 @@
 //! No confined key can fill a table that all keys share.
 
-use gabion_protocol::Feature;
 use gabion_protocol::limits::{DELEGATIONS_MAX, HOLDERS_MAX, KEY_SESSIONS_MAX, KEY_UPLOADS_MAX, SNAPSHOTS_MAX};
 use gabion_protocol::messages::master::mirrors::{
     MIRRORS_MAX, MirrorAction, MirrorCommand, MirrorEnd, MirrorPeer, MirrorRole, NewMirror,
@@ -121,7 +120,7 @@ fn each_key_gets_half_of_the_mirrors_that_are_left_once_the_level_allows_it() {
         let create = mirror(machine, key);
         assert_eq!(fill(machine, key, create), too_many(SharedTable::Mirrors, count));
     }
-    let older = &mut teams(Feature::SharedTables.level() - 1);
+    let older = &mut teams(4);
     let create = mirror(older, "ann");
     assert_eq!(fill(older, "ann", create).0, MIRRORS_MAX);
 }

@@ -6,12 +6,12 @@ use proptest::prelude::*;
 
 use crate::*;
 use gabion_state::events::note;
-use gabion_state::events::{HealthChange, LEVEL, health_log, page};
+use gabion_state::events::{HealthChange, health_log, page};
 use gabion_state::key::{EventKey, Mute, OpenFinding};
 
 fn machine() -> Machine {
     let mut machine = Machine::new();
-    machine.apply(&Command::SetLevel { level: LEVEL }).0.unwrap();
+    machine.apply(&Command::SetLevel { level: 2 }).0.unwrap();
     machine
 }
 
@@ -124,9 +124,7 @@ fn a_repeated_or_outdated_change_has_no_event() {
 }
 
 #[test]
-fn events_below_their_level_or_above_a_limit_are_refused() {
-    let refused = Machine::new().apply(&record("A", 0, HealthChange::Nothing)).0;
-    assert_eq!(refused, Err(Refusal::Level { needs: 2, level: 1 }));
+fn events_above_a_limit_are_refused() {
     let mut machine = machine();
     machine.apply(&record("A", 0, opened(11))).0.unwrap_err();
     machine.apply(&record(&"A".repeat(301), 0, opened(1))).0.unwrap_err();

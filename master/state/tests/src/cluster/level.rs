@@ -1,6 +1,7 @@
 //! The feature level: what happens above and below it. That it rises, and how far: see `exactly_once`.
 
 use crate::*;
+use gabion_protocol::messages::master::AttributeChange;
 use gabion_state::key::{Level, LevelKey, Value as _};
 use gabion_state::level::check_rows;
 
@@ -12,19 +13,20 @@ fn at_level(level: u32) -> Machine {
 }
 
 #[test]
-fn a_command_above_the_level_changes_nothing_and_may_be_repeated() {
-    let mut machine = at_level(0);
+fn a_command_that_needs_the_upgrade_changes_nothing_and_may_be_repeated() {
+    let mut machine = at_level(LEVEL_KNOWN - 1);
     let before = machine.rows.clone();
     let mut client = Client::new(&machine, 1);
-    let command = client.command(mkdir("/a"));
+    let (path, change) = (path("/"), AttributeChange::Implicit);
+    let command = client.command(ClientCommand::ChangeAttributes { path, change });
     for _ in 0..2 {
         let refused = machine.apply(&command).0;
-        assert_eq!(refused, Err(Refusal::Level { needs: 1, level: 0 }));
+        assert_eq!(refused, Err(Refusal::Level { needs: 6, level: 5 }));
     }
     // Its reply is not kept either: masters that cannot read the command keep none.
     assert_eq!(machine.rows, before);
-    assert_eq!(machine.apply(&Command::SetLevel { level: 1 }).0, Ok(Outcome::Done));
-    assert_eq!(entry(machine.apply(&command).0).name, "a");
+    assert_eq!(machine.apply(&Command::SetLevel { level: 6 }).0, Ok(Outcome::Done));
+    machine.apply(&command).0.unwrap();
 }
 
 #[test]

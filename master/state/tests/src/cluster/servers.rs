@@ -1,6 +1,5 @@
 //! Chunkservers: identity, damage, confirmed removals.
 
-use gabion_protocol::Feature;
 use gabion_protocol::keys::{Identity, Role};
 use gabion_protocol::messages::master::{Damage, KeyChange};
 
@@ -46,7 +45,7 @@ fn a_directory_is_known_by_number_name_life_and_boots() {
 fn only_a_revoked_directory_returns_under_a_free_name() {
     let mut machine = Machine::new();
     Client::new(&machine, 1).put(&mut machine, "/f", 1);
-    let level = Feature::RenamedServers.level();
+    let level = 5;
     machine.apply(&Command::SetLevel { level: level - 1 }).0.unwrap();
     assert_eq!(machine.register("c1", Some(1), 1, 5), is(1));
     // An empty directory has taken the name c3.

@@ -1,4 +1,4 @@
-//! A setting changes together with its event, at most once, and only from its feature level on.
+//! A setting changes together with its event, and at most once.
 
 use proptest::prelude::*;
 
@@ -6,7 +6,7 @@ use crate::*;
 use gabion_state::events::health_log;
 use gabion_state::events::note;
 use gabion_state::key::FileDefaults;
-use gabion_state::settings::{LEVEL, SettingUpdate, file_defaults, stored};
+use gabion_state::settings::{SettingUpdate, file_defaults, stored};
 
 /// Returns the command that sets the default number of replicas, as the change that follows `after` others.
 pub(crate) fn set_replicas(after: u64, replicas: u8) -> Command {
@@ -33,12 +33,7 @@ pub(crate) fn any_change() -> impl Strategy<Value = Command> {
 fn a_change_that_is_refused_repeated_or_overtaken_leaves_no_trace() {
     let mut machine = Machine::new();
     let created = file_defaults(&machine.rows).unwrap();
-    machine.apply(&Command::SetLevel { level: LEVEL - 1 }).0.unwrap();
-    assert!(matches!(
-        machine.apply(&set_replicas(0, 2)).0,
-        Err(Refusal::Level { .. })
-    ));
-    machine.apply(&Command::SetLevel { level: LEVEL }).0.unwrap();
+    machine.apply(&Command::SetLevel { level: LEVEL_KNOWN }).0.unwrap();
     machine.apply(&set_replicas(0, 2)).0.unwrap();
 
     let before = machine.rows.clone();

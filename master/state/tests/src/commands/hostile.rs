@@ -226,6 +226,7 @@ proptest! {
         ),
     ) {
         let mut machine = Machine::new();
+        machine.apply(&Command::SetLevel { level: LEVEL_KNOWN - 1 });
         let session = Client::new(&machine, 1);
         let mut sequence = 0;
         for (sort, op, internal, back, repair) in commands {

@@ -2,7 +2,6 @@
 
 mod model;
 
-use gabion_protocol::Feature;
 use gabion_protocol::checksum;
 use gabion_protocol::messages::master::{Change, FileChange};
 
@@ -30,7 +29,7 @@ pub fn start() -> (Machine, Client) {
     let mut machine = Machine::new();
     machine
         .apply(&Command::SetLevel {
-            level: Feature::Erasure.level(),
+            level: 3,
         })
         .0
         .unwrap();
@@ -123,14 +122,6 @@ fn end(machine: &Machine, chunk: ChunkId) -> ErasureStep {
     let planned = row(machine, chunk).map(|row| row.replicas).unwrap_or_default();
     let chunks = vec![DecodedChunk { chunk, planned }];
     ErasureStep::End { chunks }
-}
-
-#[test]
-fn nothing_is_written_below_level_3() {
-    let mut machine = Machine::new();
-    machine.apply(&Command::SetLevel { level: 2 }).0.unwrap();
-    let (directory, policy) = (Ino::ROOT, Some(policy()));
-    step(&mut machine, ErasureStep::SetPolicy { directory, policy }).unwrap_err();
 }
 
 #[test]

@@ -51,18 +51,6 @@ fn holes_lie_before_between_and_after_chunks() {
 }
 
 #[test]
-fn a_cluster_of_the_first_level_takes_no_holes() {
-    let mut machine = Machine::new();
-    let mut client = Client::new(&machine, 1);
-    let upload = client.open(&mut machine, "/f", 1);
-    assert_eq!(
-        client.refused(&mut machine, sparse(&upload, Vec::new(), 0)),
-        ErrorCode::WrongVersion
-    );
-    machine.check();
-}
-
-#[test]
 fn the_holes_of_removed_files_do_not_count_as_being_reclaimed() {
     let mut machine = Machine::new();
     machine.apply(&Command::SetLevel { level: 3 }).0.unwrap();

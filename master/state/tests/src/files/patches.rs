@@ -43,7 +43,6 @@ fn only_its_writer_patches_and_sees_an_upload() {
     seals[2].members.pop();
     client.run(&mut machine, upload.seal_chunks(seals)).unwrap();
     let command = patch(&mut upload, 2, 15);
-    assert_eq!(client.refused(&mut machine, command.clone()), ErrorCode::WrongVersion);
     machine.apply(&Command::SetLevel { level: 5 }).0.unwrap();
     let snapshot = ClientCommand::CreateSnapshot {
         path: path("/"),

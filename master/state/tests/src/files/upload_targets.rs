@@ -1,11 +1,10 @@
 //! Uploads whose directory is renamed before they end.
 
 use crate::*;
-use gabion_state::LEVEL_FIRST;
 
 fn machine(level: u32) -> (Machine, Client) {
     let mut machine = Machine::new();
-    if level > LEVEL_FIRST {
+    if level > 1 {
         let risen = machine.apply(&Command::SetLevel { level });
         assert_eq!(risen, Reply(Ok(Outcome::Done)));
     }
@@ -105,7 +104,7 @@ fn nothing_appears_in_a_directory_that_was_removed() {
 
 #[test]
 fn below_level_two_such_an_upload_fails_as_masters_of_the_first_release_have_it() {
-    let (mut machine, mut client) = machine(LEVEL_FIRST);
+    let (mut machine, mut client) = machine(1);
     client.run(&mut machine, mkdir("/a")).unwrap();
     let upload = open_at(&mut machine, &mut client, "/a/f");
     move_to(&mut machine, &mut client, "/a", "/b");

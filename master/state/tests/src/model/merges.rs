@@ -1,7 +1,7 @@
 //! Merges in the model: a run of a file's bytes lies in another chunk, and nothing else is different.
 
 use super::*;
-use gabion_state::compaction::{self, CompactionPlan, CompactionStep, GATHER_LEVEL, GatherPlan};
+use gabion_state::compaction::{self, CompactionPlan, CompactionStep, GatherPlan};
 use gabion_state::key::Compaction;
 
 #[derive(Debug, Clone)]
@@ -100,7 +100,7 @@ impl Model {
     }
 
     fn gather(&mut self, path: &FsPath, bits: u8) {
-        if self.changeable(path).is_none() || read::level(&self.machine.rows).unwrap() < GATHER_LEVEL {
+        if self.changeable(path).is_none() || read::level(&self.machine.rows).unwrap() < LEVEL_KNOWN {
             return self.begin_merge(path, 0, bits.count_ones().max(1) as usize);
         }
         let file = self.ino(path);
@@ -112,7 +112,8 @@ impl Model {
         let is_possible = !ranges.is_empty()
             && compaction::under_way(&self.machine.rows).unwrap().len() < gabion_protocol::limits::COMPACTIONS_MAX;
         let targets = chain(&[1, 2, 3, 4]);
-        let begun = self.merge(GatherPlan { file, ranges, targets }.into_step(GATHER_LEVEL, 0));
+        let plan = GatherPlan { file, ranges, targets };
+        let begun = self.merge(CompactionStep::Gather { plan, begun_us: 0 });
         assert_eq!(begun.is_ok(), is_possible, "{extents:?}: {begun:?}");
     }
 

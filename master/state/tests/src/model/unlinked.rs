@@ -29,6 +29,8 @@ pub(super) fn run(machine: &mut Machine, step: &Step) {
             let risen = machine.apply(&Command::SetLevel { level: LEVEL_KNOWN });
             assert_eq!(risen, Reply(Ok(Outcome::Done)));
         }
+        // The logs of the first release contain neither of the other steps.
+        _ if !read::is_upgraded(&machine.rows).unwrap() => {}
         Step::Read { ino } => read_file(machine, Ino(ino)),
         Step::ReclaimEarly { bytes, with_readers } => {
             let _ = machine.apply(&Command::ReclaimEarly { bytes, with_readers });

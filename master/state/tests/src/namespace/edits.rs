@@ -391,12 +391,11 @@ fn directories_and_changes_have_their_times() {
 }
 
 #[test]
-fn the_first_level_has_neither_edits_nor_times() {
+fn the_first_level_stores_no_times() {
     let mut world = World {
         machine: Machine::new(),
         ..World::new()
     };
-    assert_eq!(world.edit(ROOT, "/f", create(), plain()), Err(ErrorCode::WrongVersion));
     world.run(mkdir("/d")).unwrap();
     assert!(world.machine.rows.0.values().all(|value| value[0] == 1));
 }

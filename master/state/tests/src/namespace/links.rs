@@ -195,8 +195,6 @@ fn a_link_has_attributes_of_its_own() {
             value: vec![1],
         },
     });
-    let refused = client.run(&mut machine, set.clone()).unwrap_err();
-    assert!(matches!(refused, Refusal::Level { needs: 2, .. }), "{refused}");
     machine.apply(&Command::SetLevel { level: LEVEL_KNOWN });
     entry(client.run(&mut machine, set));
     let extended = |at: &str| read::attributes(&machine.rows, &path(at)).unwrap().extended;

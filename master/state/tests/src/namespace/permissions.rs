@@ -1,6 +1,5 @@
 //! The permissions of new, copied and replaced files, by the present rules and in logs of feature level 5.
 
-use gabion_protocol::Feature;
 use gabion_protocol::keys::{Identity, Role};
 use gabion_protocol::messages::master::{AttributeChange, CommandFields, CopyFiles};
 use gabion_protocol::permissions::{ACCESS_ACL, WINDOWS_ACL};
@@ -12,9 +11,9 @@ use crate::*;
 struct Cluster(Machine, Client);
 
 impl Cluster {
-    fn at(feature: Feature) -> Self {
+    fn at(level: u32) -> Self {
         let mut machine = Machine::new();
-        machine.apply(&Command::SetLevel { level: feature.level() }).0.unwrap();
+        machine.apply(&Command::SetLevel { level }).0.unwrap();
         let client = Client::new(&machine, 1);
         Self(machine, client)
     }
@@ -63,11 +62,11 @@ fn copy(from: &str, to: &str) -> ClientCommand {
 
 #[test]
 fn a_copy_opens_nothing_and_passes_no_privileges_on() {
-    for (feature, expected) in [
-        (Feature::Permissions, [0o664, 0o640, 0o4755, 0o666, 0o4755]),
-        (Feature::SafeDefaults, [0o600, 0o600, 0o755, 0o600, 0o755]),
+    for (level, expected) in [
+        (5, [0o664, 0o640, 0o4755, 0o666, 0o4755]),
+        (6, [0o600, 0o600, 0o755, 0o600, 0o755]),
     ] {
-        let mut cluster = Cluster::at(feature);
+        let mut cluster = Cluster::at(level);
         for (name, mode) in [
             ("/shared", 0o664),
             ("/acl", 0o600),
@@ -92,17 +91,17 @@ fn a_copy_opens_nothing_and_passes_no_privileges_on() {
             copy("/windows", "/b"),
             chown,
         ];
-        assert_eq!(ops.map(|op| cluster.run(op)), expected, "{feature:?}");
+        assert_eq!(ops.map(|op| cluster.run(op)), expected, "{level:?}");
         cluster.run(create("/windows", 0o644));
         let kept = read::attributes(&cluster.0.rows, &path("/windows")).unwrap().extended;
-        assert_eq!(kept.len(), usize::from(feature == Feature::SafeDefaults), "{kept:?}");
+        assert_eq!(kept.len(), usize::from(level == 6), "{kept:?}");
         cluster.0.check();
     }
 }
 
 #[test]
 fn the_umask_applies_wherever_no_mode_was_chosen() {
-    let mut cluster = Cluster::at(Feature::SafeDefaults);
+    let mut cluster = Cluster::at(6);
     assert_eq!(cluster.run_with_umask(0o077, create("/d/private", 0o644)), 0o600);
     assert_eq!(read::stat(&cluster.0.rows, &path("/d")).unwrap().mode, 0o700);
     assert_eq!(cluster.run_with_umask(0o002, create("/shared", 0o644)), 0o664);

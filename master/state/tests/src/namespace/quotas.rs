@@ -334,10 +334,6 @@ fn reserve(upload: &Upload, length: u64) -> ClientCommand {
 fn a_reservation_grows_with_its_file_up_to_the_last_byte() {
     let mut w = World::new();
     let mut upload = w.upload(whole("/q/f", 0));
-    assert_eq!(
-        w.client.refused(&mut w.machine, reserve(&upload, 1)),
-        ErrorCode::WrongVersion
-    );
     w.machine.apply(&Command::SetLevel { level: 5 }).0.unwrap();
     assert_eq!(w.run(reserve(&upload, 1)), Outcome::Reserved { length: u64::MAX });
     w.put("/q/f", 50);

@@ -250,27 +250,14 @@ fn garbage_waits_for_writers_that_do_not_know_and_for_readers() {
 }
 
 #[test]
-fn below_the_level_nothing_waits_and_nothing_is_told_to() {
+fn in_a_log_of_the_first_release_nothing_waits_for_readers() {
     let mut machine = Machine::new();
     let mut client = Client::new(&machine, 1);
     let file = client.put(&mut machine, "/f", 1).ino;
     client.run(&mut machine, remove("/f", false)).unwrap();
-    let open = open_file(&machine.rows, file).unwrap().unwrap();
-    assert!(!open.needs_extension, "nobody could");
-    for command in [
-        Command::ExtendUnlinked { file },
-        Command::ReclaimEarly {
-            bytes: 1,
-            with_readers: true,
-        },
-    ] {
-        let refused = Err(Refusal::Level { needs: 2, level: 1 });
-        assert_eq!(machine.apply(&command).0, refused);
-    }
     machine.tick(0);
     assert!(!is_open(&machine, file));
     assert_eq!(orders(&machine), 0);
-    assert_eq!(waiting(&machine.rows).unwrap(), Waiting::default());
     machine.tick(SETTINGS.token_ms);
     assert_eq!(orders(&machine), 1);
 }

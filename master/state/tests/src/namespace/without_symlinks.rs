@@ -150,9 +150,3 @@ fn a_symlink_that_appears_during_an_upload_is_not_followed() {
     assert_eq!(other_team(&machine), before);
 }
 
-#[test]
-fn such_commands_wait_for_their_feature_level() {
-    let (mut machine, mut client) = machine(3);
-    let outcome = run(&mut machine, &mut client, mkdir("/new"));
-    assert_eq!(outcome, Err(Refusal::Level { needs: 4, level: 3 }));
-}

@@ -1,6 +1,5 @@
 //! Changes whose effect depends on the state that the masters find.
 
-use gabion_protocol::Feature;
 use gabion_protocol::limits::KEEP_OPEN_MS;
 use gabion_protocol::messages::master::{
     Allocation, AttributeChange, Change, CommandFields, FileChange, LinkChange, TrashRef,
@@ -66,14 +65,14 @@ fn an_allocation_changes_nothing_but_what_it_names() {
         (Allocation::Punch { start: 7, end: 9 }, b"abcdef"),
         (Allocation::Punch { start: 3, end: 1 }, b"abcdef"),
     ] {
-        let (mut world, file) = with_file(Feature::AtomicCalls.level());
+        let (mut world, file) = with_file(4);
         world
             .mutate(vec![mutation(file, "/", EditAction::Allocate(allocation))])
             .unwrap();
         assert_eq!(world.read(file, "/"), expected, "{allocation:?}");
         world.machine.check();
     }
-    let (mut world, file) = with_file(Feature::AtomicCalls.level());
+    let (mut world, file) = with_file(4);
     let endless = EditAction::Allocate(Allocation::Extend { length: u64::MAX });
     assert_eq!(
         world.mutate(vec![mutation(file, "/", endless)]),
@@ -83,7 +82,7 @@ fn an_allocation_changes_nothing_but_what_it_names() {
 
 #[test]
 fn an_attribute_is_created_once_and_replaced_only_then() {
-    let ((mut world, file), [create, replace]) = (with_file(Feature::AtomicCalls.level()), create_and_replace());
+    let ((mut world, file), [create, replace]) = (with_file(4), create_and_replace());
     let mut run = |change: &AttributeChange| world.mutate(vec![changing(file, change.clone())]).map(drop);
     assert_eq!(run(&replace), Err(Refusal::NoAttribute { path: path("/f") }));
     assert_eq!(run(&create), Ok(()));
@@ -93,7 +92,7 @@ fn an_attribute_is_created_once_and_replaced_only_then() {
 
 #[test]
 fn dropping_privileges_keeps_the_other_bits() {
-    let (mut world, file) = with_file(Feature::AtomicCalls.level());
+    let (mut world, file) = with_file(4);
     for (before, after) in [(0o7750, 0o1750), (0o6640, 0o2640), (0o600, 0o600)] {
         let mut chmod = mutation(file, "/", EditAction::Update);
         chmod.edit.options.attributes.mode = Some(before);
@@ -112,7 +111,7 @@ fn a_new_entry_inherits_the_group_only_from_a_setgid_directory() {
     };
     let mkdir = |mode| EditAction::Mkdir { parents: false, mode };
     for (above, expected, setgid) in [(0o755, "own", 0), (0o2755, "team", 0o2000)] {
-        let mut world = World::at_level(Feature::AtomicCalls.level());
+        let mut world = World::at_level(4);
         let mut create = |at, action, changes: &[AttributeChange]| {
             let mut new = mutation(Ino::ROOT, at, action);
             new.edit.options.attributes.changes = changes.to_vec();
@@ -133,42 +132,8 @@ fn a_new_entry_inherits_the_group_only_from_a_setgid_directory() {
 }
 
 #[test]
-fn no_command_carries_them_below_level_4() {
-    let (mut world, file) = with_file(Feature::Posix.level());
-    let allocation = mutation(file, "/", EditAction::Allocate(Allocation::Extend { length: 9 }));
-    let (mut mutations, mut commands) = (vec![allocation], Vec::new());
-    for change in create_and_replace().into_iter().chain([
-        AttributeChange::DropPrivileges,
-        AttributeChange::InheritGroup,
-        AttributeChange::RequireInode(file),
-    ]) {
-        mutations.push(changing(file, change.clone()));
-        commands.push(ClientCommand::ChangeAttributes {
-            path: path("/f"),
-            change: change.clone(),
-        });
-        commands.push(ClientCommand::Link(LinkChange::ChangeAttributes {
-            path: path("/f"),
-            change,
-        }));
-    }
-    for new in mutations {
-        commands.push(ClientCommand::Edit(Box::new(new.edit.clone())));
-        commands.push(ClientCommand::Mutate(vec![mutation(file, "/", truncate(1)), new]));
-    }
-    let claim = claiming(&mut Client::new(&world.machine, 7), EditAction::Remove);
-    assert_eq!(
-        world.machine.apply(&claim).0,
-        Err(Refusal::Level { needs: 4, level: 3 })
-    );
-    for command in commands {
-        assert_eq!(world.run(command), Err(Refusal::Level { needs: 4, level: 3 }));
-    }
-}
-
-#[test]
 fn the_trash_restores_an_open_file_as_it_was_when_it_was_removed() {
-    for (level, stays_open) in [(Feature::Posix.level(), false), (Feature::AtomicCalls.level(), true)] {
+    for (level, stays_open) in [(3, false), (4, true)] {
         let (mut world, file) = with_file(level);
         let mut removal = mutation(Ino::ROOT, "/f", EditAction::MoveToTrash);
         removal.edit.options.keep_open = true;
@@ -193,7 +158,7 @@ fn only_the_client_that_has_claimed_a_removed_file_can_change_it() {
         replace: true,
     };
     for action in [EditAction::Remove, EditAction::MoveToTrash, replacement] {
-        let (mut world, file) = with_file(Feature::AtomicCalls.level());
+        let (mut world, file) = with_file(4);
         world.mutate(vec![mutation(Ino::ROOT, "/new", create_file())]).unwrap();
         let [mut keeper, mut sibling, mut other] = [(1, 1), (1, 2), (2, 3)].map(|(process, random)| {
             let mut client = Client::new(&world.machine, 0);
@@ -233,7 +198,7 @@ fn a_rename_or_an_exchange_can_require_the_inode_that_it_moves() {
             other: path("/f"),
         },
     ] {
-        let (mut world, file) = with_file(Feature::AtomicCalls.level());
+        let (mut world, file) = with_file(4);
         world.mutate(vec![mutation(Ino::ROOT, "/g", create_file())]).unwrap();
         let other = world.stat(Ino::ROOT, "/g").unwrap().entry.ino;
         for (required, result) in [

@@ -10,7 +10,6 @@
 
 use std::collections::BTreeMap;
 
-use gabion_protocol::Feature;
 use gabion_protocol::checksum::crc;
 use gabion_protocol::messages::master::{
     AttributeFilter, ChangeOptions, ChangedRange, Edit, EditAction, FileHandle, FileTime, Metadata, Mutated, Mutation,
@@ -51,7 +50,7 @@ impl World {
     }
 
     fn new() -> Self {
-        Self::at_level(Feature::Posix.level())
+        Self::at_level(3)
     }
 
     fn fork(&self) -> Self {

@@ -46,28 +46,9 @@ fn link(file: Ino) -> EditAction {
 }
 
 #[test]
-fn nothing_new_is_accepted_shown_or_stored_below_level_3() {
+fn nothing_new_is_stored_below_level_3() {
     let mut world = World::at_level(2);
-    let file = world.client.put(&mut world.machine, "/d/e/f", 1).ino;
-    let too_low = Err(Refusal::Level { needs: 3, level: 2 });
-    assert_eq!(world.run(ClientCommand::Mutate(Vec::new())), too_low);
-    let exchange = EditAction::Exchange {
-        other_base: ROOT,
-        other: path("/d"),
-    };
-    for action in [
-        link(file),
-        create_fifo(),
-        EditAction::CreateUnnamed { mode: 0 },
-        exchange,
-        share(file, 0, 0, 1),
-    ] {
-        assert_eq!(
-            world.run(ClientCommand::Edit(Box::new(mutation(ROOT, "/g", action).edit))),
-            too_low
-        );
-    }
-    assert_eq!(world.stat(ROOT, "/d").unwrap().posix(), None);
+    world.client.put(&mut world.machine, "/d/e/f", 1);
     let newest = |kind| {
         let rows = world
             .machine

@@ -312,7 +312,6 @@ fn a_restore_suspends_the_client_keys_until_they_are_resumed() {
     });
     let bytes = gabion_protocol::keys::hex(&resume.encode());
     assert_eq!(bytes, "0118040304726f6f740002000141016200");
-    assert_eq!(resume.needs_level(), 4);
     assert_eq!(
         (&SuspensionKey.encode()[..], &Suspension.encode()[..]),
         (&[1, 41][..], &[1][..])

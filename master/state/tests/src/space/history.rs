@@ -1,6 +1,5 @@
 //! The daily samples of the space in use.
 
-use gabion_protocol::Feature;
 use gabion_state::events::{HealthChange, health_log, note, usage_history};
 
 use crate::*;
@@ -8,7 +7,7 @@ use crate::*;
 #[test]
 fn two_years_are_kept_from_the_upgrade_on_including_the_week_before_it() {
     let mut machine = Machine::new();
-    let level = Feature::SpaceAccounting.level();
+    let level = 5;
     let mut record = |level: u32, days: std::ops::Range<u64>| {
         machine.apply(&Command::SetLevel { level }).0.unwrap();
         for bytes in days {

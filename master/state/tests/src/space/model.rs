@@ -1,6 +1,5 @@
 //! Random histories. The expected figures come from really deleting things in a copy of the state, and adding up what is left.
 
-use gabion_protocol::Feature;
 use gabion_protocol::messages::master::{
     Change, ChangeOptions, CopyFiles, Edit, EditAction, FileChange, FreedSpace, SpaceParts, VersionChange,
 };
@@ -48,7 +47,7 @@ fn start(level: u32) -> Machine {
     for at in ["/a", "/b", "/v"] {
         run(&mut machine, mkdir(at)).unwrap();
     }
-    if level >= Feature::Versions.level() {
+    if level >= 4 {
         run(
             &mut machine,
             edit("/v", EditAction::Update, VersionChange::Enable.into()),

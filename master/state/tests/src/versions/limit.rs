@@ -34,11 +34,7 @@ fn by_default(days: u32) -> VersionChange {
 
 impl World {
     fn with_locks() -> Self {
-        let (mut world, level) = (Self::new(), Feature::RetentionLimit.level());
-        assert!(
-            world.machine.apply(&limit(0, Some(1))).0.is_err(),
-            "the level is too low"
-        );
+        let (mut world, level) = (Self::new(), 5);
         world.machine.apply(&Command::SetLevel { level }).0.unwrap();
         world.change("/v", VersionChange::Enable).unwrap();
         world.change("/v", by_default(90)).unwrap();

@@ -13,7 +13,6 @@
 
 use std::collections::BTreeMap;
 
-use gabion_protocol::Feature;
 use gabion_protocol::access::Right;
 use gabion_protocol::checksum::crc;
 use gabion_protocol::messages::master::{
@@ -56,7 +55,7 @@ impl World {
         let mut machine = Machine::new();
         machine
             .apply(&Command::SetLevel {
-                level: Feature::Versions.level(),
+                level: 4,
             })
             .0
             .unwrap();
@@ -80,10 +79,10 @@ impl World {
         world
     }
 
-    /// Returns a world in which `/v` is versioned, at the feature level of [`Feature::OrdinaryVersions`].
+    /// Returns a world in which `/v` is versioned, at feature level 5.
     fn ordinary() -> Self {
         let mut world = Self::new();
-        world.reach(Feature::OrdinaryVersions);
+        world.reach(5);
         world.change("/v", VersionChange::Enable).unwrap();
         world
     }

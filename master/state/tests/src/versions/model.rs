@@ -44,7 +44,7 @@ struct Model {
     random: Random,
     settings: Versioning,
     names: [&'static str; 5],
-    /// Whether the cluster has reached [`Feature::OrdinaryVersions`].
+    /// Whether the cluster has reached feature level 5.
     is_ordinary: bool,
     /// The versions of each key, the oldest first.
     keys: BTreeMap<&'static str, Vec<Version>>,
@@ -58,7 +58,7 @@ impl Model {
         let (is_ordinary, names) = (!seed.is_multiple_of(3), if seed % 3 == 2 { *LONG_KEYS } else { KEYS });
         let (mut world, mut keys) = (World::new(), BTreeMap::from(names.map(|key| (key, Vec::new()))));
         if is_ordinary {
-            world.reach(Feature::OrdinaryVersions);
+            world.reach(5);
         }
         for (key, byte) in [(names[0], 254), ("d/e", 255)] {
             world.put(&format!("/v/{key}"), &[byte; 8]).unwrap();

@@ -33,9 +33,9 @@ impl World {
         world
     }
 
-    pub(super) fn reach(&mut self, feature: Feature) {
+    pub(super) fn reach(&mut self, level: u32) {
         self.machine
-            .apply(&Command::SetLevel { level: feature.level() })
+            .apply(&Command::SetLevel { level })
             .0
             .unwrap();
     }
@@ -68,7 +68,7 @@ fn a_locked_folder_stays_until_its_retention_ends() {
     let mut world = World::with_folder();
     let lock = retain(Some((RetentionMode::Compliance, world.wall_ms + 1000)), false);
     assert_eq!(world.change(FOLDER, lock), Err(ErrorCode::InvalidArgument));
-    world.reach(Feature::FolderLocks);
+    world.reach(5);
     assert_eq!(world.change("/v/d", lock), Err(ErrorCode::InvalidArgument));
     world.change(FOLDER, lock).unwrap();
 
@@ -110,7 +110,7 @@ fn a_locked_folder_stays_until_its_retention_ends() {
 #[test]
 fn only_a_manager_ends_the_lock_of_a_folder_early() {
     let mut world = World::with_folder();
-    world.reach(Feature::FolderLocks);
+    world.reach(5);
     let lock = retain(Some((RetentionMode::Governance, world.wall_ms + 1000)), false);
     let delete = |world: &mut World| world.update(FOLDER, vec![unmarking(), retain(None, true).into()]);
     world.use_key("writer");
@@ -127,7 +127,7 @@ fn only_a_manager_ends_the_lock_of_a_folder_early() {
 #[test]
 fn a_tree_that_is_too_large_to_search_for_locks_is_not_removed_in_one_step() {
     let mut world = World::with_folder();
-    world.reach(Feature::FolderLocks);
+    world.reach(5);
     for number in 0..BATCH_ROWS_MAX {
         world.run(mkdir(&format!("/v/d/{number}"))).unwrap();
     }
@@ -154,7 +154,7 @@ fn only_the_old_version_of_a_rewritten_object_keeps_the_encoding() {
         [true, true],
         "older masters must compute the same rows"
     );
-    world.reach(Feature::RewrittenObjects);
+    world.reach(5);
     assert_eq!(rewrite(&mut world), [false, true, true]);
 }
 
@@ -209,11 +209,11 @@ fn an_append_ends_the_encoding_and_the_etag_unless_it_completes_a_copy() {
         world.append("/f", bytes);
         world.stat("/f", &AttributeFilter::All).attribute(ENCODING).is_some()
     };
-    world.reach(Feature::RewrittenObjects);
+    world.reach(5);
     world.put("/f", b"pa").unwrap();
     world.update("/f", vec![setting(ENCODING)]).unwrap();
     assert!(is_encoded_after(&mut world, b"ck"), "older masters keep it");
-    world.reach(Feature::SafeDefaults);
+    world.reach(6);
     world.update("/f", vec![holding("s3.etag", "ab 6 00000000")]).unwrap();
     assert!(is_encoded_after(&mut world, b"ed"));
     assert!(!is_encoded_after(&mut world, b"plain"));
@@ -230,9 +230,9 @@ fn public_access_passes_to_no_other_content_or_owner() {
             .update("/f", vec![AttributeChange::Owner { owner, group }])
             .unwrap();
     }
-    let stays_public = |feature, change: fn(&mut World)| {
+    let stays_public = |level, change: fn(&mut World)| {
         let mut world = World::new();
-        world.reach(feature);
+        world.reach(level);
         world.put("/f", b"for everybody").unwrap();
         let (owner, group) = (Some("ann".to_owned()), None);
         let owned = AttributeChange::Owner { owner, group };
@@ -254,16 +254,16 @@ fn public_access_passes_to_no_other_content_or_owner() {
         |world| give(world, "bob"),
     ];
     for change in changes {
-        assert!(!stays_public(Feature::SafeDefaults, change));
-        assert!(stays_public(Feature::RewrittenObjects, change), "older masters keep it");
+        assert!(!stays_public(6, change));
+        assert!(stays_public(5, change), "older masters keep it");
     }
-    assert!(stays_public(Feature::SafeDefaults, |world| give(world, "ann")));
+    assert!(stays_public(6, |world| give(world, "ann")));
 }
 
 #[test]
 fn the_age_of_a_file_counts_from_its_arrival_and_follows_no_wall_clock() {
     let mut world = World::new();
-    world.reach(Feature::SafeDefaults);
+    world.reach(6);
     world.run(mkdir("/d")).unwrap();
     for at in ["/touched", "/written", "/moved", "/d/f"] {
         world.put(at, b"x").unwrap();
@@ -290,7 +290,7 @@ fn a_file_from_before_the_upgrade_keeps_its_age_until_it_is_moved() {
     let mut world = World::new();
     world.put("/v/f", b"x").unwrap();
     world.pass_days(3);
-    world.reach(Feature::SafeDefaults);
+    world.reach(6);
     assert_eq!(world.days_old("/v/f"), 3);
     world.rename("/v", "/w");
     world.pass_days(1);
@@ -300,7 +300,7 @@ fn a_file_from_before_the_upgrade_keeps_its_age_until_it_is_moved() {
 #[test]
 fn an_old_version_ages_from_the_moment_at_which_it_was_superseded() {
     let mut world = World::ordinary();
-    world.reach(Feature::SafeDefaults);
+    world.reach(6);
     world.put("/v/f", b"first").unwrap();
     world.pass_days(9);
     world.put("/v/f", b"second").unwrap();
@@ -312,7 +312,7 @@ fn an_old_version_ages_from_the_moment_at_which_it_was_superseded() {
 #[test]
 fn only_a_directory_that_nobody_has_asked_for_is_implicit() {
     let mut world = World::new();
-    world.reach(Feature::SafeDefaults);
+    world.reach(6);
     let parents = EditAction::Mkdir {
         parents: true,
         mode: 0o755,

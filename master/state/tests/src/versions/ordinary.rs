@@ -37,7 +37,7 @@ fn a_write_through_any_name_keeps_a_version_at_each_versioned_path() {
     world.link("/v/a", "/outside").unwrap();
     world.change("/v", VersionChange::Enable).unwrap();
     assert_eq!(world.growth_left("/outside", false), None);
-    world.reach(Feature::OrdinaryVersions);
+    world.reach(5);
     world.put("/v/b", b"earlier").unwrap();
     world.run(remove("/v/b", false)).unwrap();
     world.link("/v/a", "/v/b").unwrap();

@@ -9,7 +9,7 @@ use super::*;
 
 impl World {
     fn for_restores() -> Self {
-        let (mut world, level) = (Self::new(), Feature::TreeRestores.level());
+        let (mut world, level) = (Self::new(), 5);
         let early = Command::ChangeKeys {
             by: identity("root"),
             change: grant_history("/v/d"),

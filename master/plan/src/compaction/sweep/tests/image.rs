@@ -145,7 +145,7 @@ impl Image {
             sim.apply(CompactionStep::MarkFileDone { file, changed });
         }
         for plan in found.plans {
-            sim.apply(plan.into_step(LEVEL_MAX, 0));
+            sim.apply(CompactionStep::Gather { plan, begun_us: 0 });
         }
     }
 

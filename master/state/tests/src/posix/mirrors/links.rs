@@ -6,7 +6,7 @@ use super::*;
 
 /// Returns a pair whose source has one file as `/m/a/f` and as the retained version `/out/v/f`.
 fn pair_with_link() -> (World, World) {
-    let (mut source, mut target) = pair_at(Feature::MirrorRecovery);
+    let (mut source, mut target) = pair_at(5);
     for at in ["/m/a", "/out/v"] {
         source.run(mkdir(at)).unwrap();
     }

@@ -26,12 +26,12 @@ type Dump = BTreeMap<String, String>;
 
 /// Returns a source and a target at the first level that has mirrors.
 fn pair() -> (World, World) {
-    pair_at(Feature::Mirrors)
+    pair_at(4)
 }
 
-fn pair_at(feature: Feature) -> (World, World) {
+fn pair_at(level: u32) -> (World, World) {
     let site = |role| {
-        let mut world = World::at_level(feature.level());
+        let mut world = World::at_level(level);
         // The inode numbers of the two sites must differ.
         if role == MirrorRole::Target {
             world.run(mkdir("/other")).unwrap();
@@ -180,7 +180,7 @@ impl World {
             RoundKind::Undo(from) | RoundKind::Rejoin(from) => (&own, (Some(from), &state.base)),
         };
         let level = read::level(&self.machine.rows).unwrap();
-        let is_shared = state.rolls_back_from().is_some() && level >= Feature::MirrorRecovery.level();
+        let is_shared = state.rolls_back_from().is_some() && level >= 5;
         let mut after = round.cursor.clone();
         loop {
             let mut locate = |entry, _| {
@@ -225,7 +225,7 @@ impl World {
             .as_ref()
             .is_some_and(|entry| !matches!(entry.placement, Placement::New(_)));
         let located = content.as_ref().and_then(|content| content.located.as_ref());
-        let can_change = read::level(&self.machine.rows).unwrap() >= Feature::SafeDefaults.level();
+        let can_change = read::level(&self.machine.rows).unwrap() >= 6;
         let new_file = located.filter(|_| is_old && can_change).map(|located| NewFile {
             ino: Ino(0),
             replicas: located.entry.replicas,

@@ -105,8 +105,8 @@ fn receive_some(target: &mut World, source: &World, random: &mut Random) {
 fn a_target_equals_its_source_after_every_round_and_rollback() {
     for seed in 0..u64::from(scaled(320)) {
         println!("seed {seed}");
-        let feature = [Feature::Mirrors, Feature::MirrorRecovery, Feature::SafeDefaults][seed as usize % 3];
-        let ((mut source, mut target), random) = (pair_at(feature), &mut Random(seed));
+        let level = [4, 5, 6][seed as usize % 3];
+        let ((mut source, mut target), random) = (pair_at(level), &mut Random(seed));
         changes(&mut source, random, 80);
         target.follow(&mut source);
         for _ in 0..8 {
@@ -127,7 +127,7 @@ fn a_target_equals_its_source_after_every_round_and_rollback() {
             target.complete(&source);
             let common = if is_undone { base } else { offered };
             target.assert_shows(&common);
-            assert!(feature == Feature::Mirrors || target.dump_of("/out") == outside);
+            assert!(level == 4 || target.dump_of("/out") == outside);
             if !is_undone && !random.one_in(5) {
                 source
                     .act(MirrorAction::Confirm(target.mirror().received.unwrap()))
@@ -140,7 +140,7 @@ fn a_target_equals_its_source_after_every_round_and_rollback() {
             receive_some(&mut target, &source, random);
             target.complete(&source);
             target.assert_shows(&common);
-            assert!(feature == Feature::Mirrors || target.dump_of("/out") == outside);
+            assert!(level == 4 || target.dump_of("/out") == outside);
             assert!(own == common || target.stat(Ino::ROOT, &format!("/m/.snapshot/{kept}")).is_some());
         }
     }

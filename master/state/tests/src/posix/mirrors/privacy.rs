@@ -50,7 +50,7 @@ impl World {
 
 /// Mirrors a private directory with secrets and a public one, and then `change`. The round is also rolled back after each step.
 fn stays_private(change: impl Fn(&mut World)) {
-    let (mut source, mut target) = pair_at(Feature::SafeDefaults);
+    let (mut source, mut target) = pair_at(6);
     for directory in ["/m/home", "/m/home/d", "/m/public"] {
         source.run(mkdir(directory)).unwrap();
         source.chmod(directory, 0o755);
@@ -106,7 +106,7 @@ fn a_directory_opens_only_after_its_secrets_are_gone() {
 
 #[test]
 fn a_file_opens_only_after_its_secret_bytes_are_gone() {
-    let (mut source, mut target) = pair_at(Feature::SafeDefaults);
+    let (mut source, mut target) = pair_at(6);
     put(&mut source, "/m/f", b"x");
     source.chmod("/m/f", 0o600);
     // One change compares at most 500 extents, so the end of this file changes in a later step than its mode.
@@ -142,7 +142,7 @@ fn a_rollback_opens_a_directory_only_after_its_new_secrets_are_gone() {
 
 #[test]
 fn a_tree_of_the_greatest_depth_can_still_be_parked() {
-    let (mut source, mut target) = pair_at(Feature::SafeDefaults);
+    let (mut source, mut target) = pair_at(6);
     for removed in ["/m/d/d", "/m/d"] {
         let (path, parents, mode) = (path(&format!("/m{}", "/d".repeat(DEPTH_MAX - 1))), true, 0o755);
         source.run(ClientCommand::Mkdir { path, parents, mode }).unwrap();

@@ -8,7 +8,7 @@ use gabion_state::mirrors::{condition, damage};
 use super::*;
 
 fn pair() -> (World, World) {
-    pair_at(Feature::MirrorRecovery)
+    pair_at(5)
 }
 
 impl World {

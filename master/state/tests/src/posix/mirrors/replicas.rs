@@ -27,7 +27,7 @@ impl World {
 
 #[test]
 fn a_new_number_of_replicas_reaches_every_chunk_and_sends_no_data() {
-    let (mut source, mut target) = pair_at(Feature::SafeDefaults);
+    let (mut source, mut target) = pair_at(6);
     put(&mut source, "/m/f", b"x");
     for offset in 1..BATCH_ROWS_MAX as u64 + 50 {
         source.write_at("/m/f", 2 * offset, b"x").unwrap();

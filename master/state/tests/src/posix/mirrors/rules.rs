@@ -295,7 +295,7 @@ fn a_round_that_replaces_the_s3_metadata_of_a_retained_version_locks_its_base() 
 fn the_lock_of_a_folder_and_the_loss_of_an_encoding_reach_the_target() {
     let (mut source, mut target) = pair();
     for world in [&mut source, &mut target] {
-        let level = Feature::FolderLocks.level();
+        let level = 5;
         world.machine.apply(&Command::SetLevel { level }).0.unwrap();
     }
     let attribute = |name: &str| AttributeChange::Set {
@@ -329,7 +329,7 @@ fn the_lock_of_a_folder_and_the_loss_of_an_encoding_reach_the_target() {
 
 #[test]
 fn a_restore_of_the_masters_leaves_a_source_read_only() {
-    let (mut source, mut target) = pair_at(Feature::SafeDefaults);
+    let (mut source, mut target) = pair_at(6);
     target.follow(&mut source);
     for world in [&mut source, &mut target] {
         let restore = gabion_state::recovery::RecoveryStep::Restore {

@@ -30,12 +30,12 @@ fn takeover(action: TakeoverAction) -> MirrorAction {
 
 /// Returns a source, and a target that accepts its keys.
 fn sites() -> (World, World) {
-    sites_at(Feature::SafeDefaults)
+    sites_at(6)
 }
 
-fn sites_at(feature: Feature) -> (World, World) {
+fn sites_at(level: u32) -> (World, World) {
     let [mut home, mut away] = [HOME, AWAY].map(|cluster| {
-        let mut world = World::of(Machine::of(cluster), feature.level());
+        let mut world = World::of(Machine::of(cluster), level);
         world.sender = Some(identity("root"));
         for directory in ["/other", "/m", "/out"].into_iter().skip(usize::from(cluster == HOME)) {
             world.run(mkdir(directory)).unwrap();
@@ -223,8 +223,8 @@ fn random_change(random: &mut Random, places: &[&str], may_grant: bool) -> KeyCh
 fn guests_have_the_rights_of_the_last_round_and_no_withdrawal_is_undone() {
     let mut reductions = 0;
     for seed in 0..scaled(400) {
-        let feature = [Feature::Takeover, Feature::SafeDefaults][seed as usize % 2];
-        let (mut random, (mut home, mut away)) = (Random(u64::from(seed) + 1), sites_at(feature));
+        let level = [5, 6][seed as usize % 2];
+        let (mut random, (mut home, mut away)) = (Random(u64::from(seed) + 1), sites_at(level));
         for name in KEYS {
             home.machine
                 .change_keys(grant(name, PLACES[random.below(PLACES.len())], Right::Write));

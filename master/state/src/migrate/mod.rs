@@ -1,0 +1,10 @@
+//! What exists only for the logs and rows of earlier releases.
+//!
+//! Rows are flushed rarely, so a master that was killed has changes that exist only in its log. Those entries must be applied by
+//! the rules of their own feature level. Newer rules could accept a command that was refused, and shift every later inode number.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `levels` | the rules that the feature levels up to 5 have added |
+
+pub(crate) mod levels;
