@@ -31,16 +31,14 @@ pub(crate) fn warnings(config: &Config, keyring: &Keyring) -> Vec<String> {
 }
 
 fn compare(config: &Config) -> anyhow::Result<Vec<String>> {
-    let mut has_clients = false;
-    let Some(directory) = inspect(&config.dir, |command| match Command::decode(command) {
-        Ok(Command::Bootstrap(_) | Command::SetLevel { .. } | Command::BeginTrash { .. }) => true,
-        Ok(Command::ChangeSetting { .. }) => true,
-        other => {
-            has_clients |= other.is_ok_and(|command| command.client_request().is_some());
-            false
-        }
-    })?
-    else {
+    let affects_settings = |command: &[u8]| {
+        use Command::{BeginTrash, Bootstrap, ChangeSetting, SetLevel};
+        matches!(
+            Command::decode(command),
+            Ok(Bootstrap(_) | SetLevel { .. } | BeginTrash { .. } | ChangeSetting { .. })
+        )
+    };
+    let Some(directory) = inspect(&config.dir, affects_settings)? else {
         return Ok(Vec::new());
     };
     // Settings depend neither on other commands nor on their position in the log.
@@ -54,8 +52,7 @@ fn compare(config: &Config) -> anyhow::Result<Vec<String>> {
         gabion_state::apply_bytes(&mut rows, at, command)?;
     }
     let mut warnings = member_warnings(config, &directory.members);
-    if let Some(mut cluster) = ClusterState::read(&rows)? {
-        cluster.is_used |= has_clients;
+    if let Some(cluster) = ClusterState::read(&rows)? {
         warnings.extend(Survey::new(config, BTreeMap::new(), cluster).list(None).warnings);
     }
     Ok(warnings)

@@ -75,6 +75,8 @@ gabion_protocol::settings! {
         /// The keys in tables to which the file, the environment or a flag gives a value, even if that is the default. They are
         /// only reported, and never change what the master does.
         given: BTreeSet<String>,
+        /// Whether a new cluster begins at the feature level of the previous release. Only tests set this, to practise upgrades.
+        begins_at_previous_level: bool,
     }
 }
 
@@ -122,6 +124,7 @@ impl Config {
         config
             .check()
             .map_err(|why| invalid(format!("invalid configuration: {why}")))?;
+        config.begins_at_previous_level = std::env::var_os("GABION_TEST_PREVIOUS_LEVEL").is_some();
         // A pipe cannot be read twice.
         let given: toml::Table = config::load(file.filter(|file| file.is_file()), &overrides).map_err(invalid)?;
         for (name, table) in &given {

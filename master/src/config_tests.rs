@@ -53,16 +53,7 @@ fn the_example_is_fine_and_its_own_addresses_come_from_the_list() {
 
 #[test]
 fn what_is_printed_can_be_read_again() {
-    let config = load(
-        EXAMPLE,
-        &[
-            "timing.lost=20s",
-            "cluster.replicas=2",
-            "cluster.trash=0s",
-            "cluster.level=1",
-        ],
-    )
-    .unwrap();
+    let config = load(EXAMPLE, &["timing.lost=20s", "cluster.replicas=2", "cluster.trash=0s"]).unwrap();
     assert_eq!(load(&toml::to_string(&config).unwrap(), &[]).unwrap(), config);
 }
 
@@ -110,11 +101,6 @@ fn mistakes_name_their_key() {
         (&["cluster.replicas=0"], "cluster.replicas"),
         (&["cluster.replicas=11"], "cluster.replicas"),
         (&["cluster.chunk_size=1000000"], "cluster.chunk_size"),
-        (&["cluster.level=0"], "cluster.level"),
-        (
-            &["cluster.level=99"],
-            "cluster.level = 99 is out of range: it must be from 1 to",
-        ),
         (&["timing.suspect=1s"], "timing.suspect"),
         (&["timing.lost=1500ms"], "timing.lost"),
         (&["timing.tick=1m"], "timing.tick"),

@@ -1,7 +1,7 @@
-//! The commands that initialise a cluster. The first leader logs them, and a restore without a source applies them offline.
+//! The commands that initialise a cluster. The first leader logs them, and a restore applies them offline.
 
-use gabion_protocol::Feature;
 use gabion_protocol::health::Event;
+use gabion_protocol::hello::{LEVEL_MAX, LEVEL_MIN};
 use gabion_protocol::ids::{ClusterId, Timeline};
 use gabion_protocol::keys::{Identity, Role};
 use gabion_protocol::messages::master::{DefaultAccess, KeyChange};
@@ -16,45 +16,45 @@ use gabion_state::rows::{Rows, RowsError};
 use gabion_state::settings::{self, SettingUpdate};
 use gabion_state::{Bootstrap, Command, read};
 
-/// Returns the very first command. It changes nothing in a cluster that exists.
-pub(crate) fn bootstrap(config: &Config, cluster: ClusterId, wall_ms: i64) -> Command {
-    Command::Bootstrap(Bootstrap {
-        cluster,
-        timeline: Timeline::FIRST,
-        settings: config.cluster_settings(),
-        wall_ms,
-    })
-}
-
-/// Returns the commands that store the configured settings, as far as the feature level of `rows` allows. There are none once
-/// the last of them has been applied.
-pub(crate) fn initial_settings(config: &Config, rows: &dyn Rows, wall_ms: i64) -> Result<Vec<Command>, RowsError> {
-    if read::trash_terms(rows)?.is_some() {
-        return Ok(Vec::new());
+/// Returns the commands that `rows` lack before this release can serve them. A new cluster needs all its first commands. One that an
+/// older release has left needs a higher feature level.
+pub(crate) fn missing(
+    config: &Config,
+    cluster: ClusterId,
+    rows: &dyn Rows,
+    wall_ms: i64,
+) -> Result<Vec<Command>, RowsError> {
+    let mut commands = Vec::new();
+    if read::cluster(rows)?.is_none() {
+        commands.push(Command::Bootstrap(Bootstrap {
+            cluster,
+            timeline: Timeline::FIRST,
+            settings: config.cluster_settings(),
+            wall_ms,
+        }));
     }
-    let (level, cluster) = (read::level(rows)?, &config.cluster);
-    let mut commands = settings_for_level(config, rows, wall_ms)?;
-    if level >= Feature::Locks.level() {
-        commands.push(Command::Locks(LockCommand::Begin(cluster.locks)));
+    let is_new = read::trash_terms(rows)?.is_none();
+    let level = match is_new && !config.begins_at_previous_level {
+        true => LEVEL_MAX,
+        false => LEVEL_MIN,
+    };
+    if read::level(rows)? < level {
+        commands.push(Command::SetLevel { level });
     }
-    // This comes last, because sessions can open after it.
-    let keep_ms = cluster.trash.millis();
-    commands.push(Command::BeginTrash { keep_ms });
+    if is_new {
+        commands.extend(initial_settings(config, rows, wall_ms)?);
+    }
     Ok(commands)
 }
 
-/// Returns the commands that give a new cluster the configured TLS mode, limit on retentions and default access, if its feature
-/// level allows them and it has none yet.
-pub(crate) fn settings_for_level(config: &Config, rows: &dyn Rows, wall_ms: i64) -> Result<Vec<Command>, RowsError> {
-    let (set, level, cluster) = (settings::stored(rows)?, read::level(rows)?, &config.cluster);
+/// Returns the commands that store the configured settings of a new cluster.
+fn initial_settings(config: &Config, rows: &dyn Rows, wall_ms: i64) -> Result<Vec<Command>, RowsError> {
+    let (set, cluster) = (settings::stored(rows)?, &config.cluster);
     let tls = (cluster.tls != TlsMode::Off).then(|| cluster.tls.to_string());
     let limit = cluster.max_retention.map(|limit| limit.to_string());
     let mut commands = Vec::new();
-    for (key, feature, value) in [
-        (TLS_KEY, Feature::Tls, tls),
-        (RETENTION_KEY, Feature::RetentionLimit, limit),
-    ] {
-        if let Some(value) = value.filter(|_| level >= feature.level() && !set.values.contains_key(key)) {
+    for (key, value) in [(TLS_KEY, tls), (RETENTION_KEY, limit)] {
+        if let Some(value) = value.filter(|_| !set.values.contains_key(key)) {
             let text = format!("{key}: {value} (configured for the new cluster)");
             let update = SettingUpdate {
                 after: set.version + commands.len() as u64,
@@ -66,7 +66,7 @@ pub(crate) fn settings_for_level(config: &Config, rows: &dyn Rows, wall_ms: i64)
         }
     }
     let is_open = keys::policy(rows)?.unwrap_or_default().default == DefaultAccess::Full;
-    if is_open && cluster.default_access == DefaultAccess::None && level >= Feature::Access.level() {
+    if is_open && cluster.default_access == DefaultAccess::None {
         let (role, id) = (Role::Master, format!("m{}", config.id));
         let text = "client keys without grants have no access (configured for the new cluster)";
         commands.push(Command::ChangeKeys {
@@ -75,6 +75,10 @@ pub(crate) fn settings_for_level(config: &Config, rows: &dyn Rows, wall_ms: i64)
             event: note("KEYS_CHANGED", text, wall_ms),
         });
     }
+    commands.push(Command::Locks(LockCommand::Begin(cluster.locks)));
+    // This comes last, because sessions can open after it.
+    let keep_ms = cluster.trash.millis();
+    commands.push(Command::BeginTrash { keep_ms });
     Ok(commands)
 }
 

@@ -2,7 +2,7 @@
 
 use gabion_protocol::messages::master::{AddressReport, Request, Response};
 use gabion_protocol::net::Connection;
-use gabion_protocol::{Action, ErrorCode, Feature, ServerId, WireError};
+use gabion_protocol::{Action, ErrorCode, ServerId, WireError};
 use tokio::time::Instant;
 
 use super::handle::{ANSWER, Masters, ask, unexpected};
@@ -16,10 +16,6 @@ impl Masters {
         server: ServerId,
         last: &mut Option<Instant>,
     ) -> Result<(), WireError> {
-        if connection.peer().introduction.level < Feature::Addresses.level() {
-            self.record_reachability(None);
-            return Ok(());
-        }
         if last.is_some_and(|last| last.elapsed() < Pace::of(server).addresses) {
             return Ok(());
         }

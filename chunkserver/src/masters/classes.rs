@@ -6,7 +6,7 @@ use std::time::Duration;
 use gabion_protocol::messages::master::{
     Call, ClassReport, Envelope, Request, RequestFields, Response, SsdPage, StorageAnswer, StorageCall,
 };
-use gabion_protocol::{ChunkId, Feature, ServerId, StorageClass};
+use gabion_protocol::{ChunkId, ServerId, StorageClass};
 use tokio::time::{Instant, sleep};
 
 use super::handle::{ANSWER, Masters, ask};
@@ -142,13 +142,10 @@ impl Masters {
         })
     }
 
-    /// Returns the leader's answer to `call`; `None` if it gives none, or is too old to know classes.
+    /// Returns the leader's answer to `call`; `None` if it gives none.
     async fn ask_about_classes(&self, call: StorageCall, timeout: Duration) -> Option<StorageAnswer> {
         let leader = self.0.leading.lock().clone()?;
         let connection = self.0.connections.lock().get(&leader).cloned()?;
-        if connection.peer().introduction.level < Feature::StorageClasses.level() {
-            return None;
-        }
         let request = Request::Envelope(Envelope {
             call: Call::Storage(call),
             fields: RequestFields::default(),

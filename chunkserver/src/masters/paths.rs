@@ -1,9 +1,9 @@
 //! Tests this server's bad network paths, and reports them to the leader.
 
+use gabion_protocol::WireError;
 use gabion_protocol::messages::master::{Call, Envelope, Request, RequestFields};
 use gabion_protocol::net::Connection;
 use gabion_protocol::paths::{Fault, PathMonitor};
-use gabion_protocol::{Feature, WireError};
 
 use super::handle::{ANSWER, Masters, ask};
 
@@ -26,7 +26,7 @@ impl Masters {
     /// Sends a report if there is any news.
     pub(super) async fn report_paths(&self, connection: &Connection) -> Result<(), WireError> {
         let news = self.paths().news();
-        if !news.is_empty() && connection.peer().introduction.level >= Feature::Paths.level() {
+        if !news.is_empty() {
             let (call, fields) = (Call::ReportPaths(news.clone()), RequestFields::default());
             ask(connection, &Request::Envelope(Envelope { call, fields }), ANSWER).await?;
             self.paths().delivered(&news);

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use gabion_protocol::ServerId;
 use gabion_protocol::messages::master::{
     Call, EncryptionCall, EncryptionReport, Envelope, Program, ProgramReport, Request, RequestFields,
 };
 use gabion_protocol::net::Connection;
-use gabion_protocol::{Feature, ServerId};
 
 use super::handle::{ANSWER, Masters, ask};
 
@@ -35,20 +35,14 @@ impl Masters {
             let fields = RequestFields::default();
             Request::Envelope(Envelope { call, fields })
         };
-        tokio::join!(
-            deliver(connection, Feature::Programs, program),
-            deliver(connection, Feature::DiskEncryption, encryption)
-        );
+        tokio::join!(deliver(connection, program), deliver(connection, encryption));
     }
 }
 
-/// Sends `report` until the master accepts it, unless the master lacks the `feature`.
-async fn deliver(connection: &Connection, feature: Feature, report: impl Fn() -> Request) {
-    if connection.peer().introduction.level < feature.level() {
-        return;
-    }
+/// Sends `report` until the master accepts it.
+async fn deliver(connection: &Connection, report: impl Fn() -> Request) {
     while let Err(error) = ask(connection, &report(), ANSWER).await {
-        tracing::debug!(%error, ?feature, "cannot send a report to a master; retrying");
+        tracing::debug!(%error, "cannot send a report to a master; retrying");
         tokio::time::sleep(RETRY_DELAY).await;
     }
 }

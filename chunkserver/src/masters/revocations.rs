@@ -5,7 +5,7 @@
 use gabion_protocol::keys::MAC_BYTES;
 use gabion_protocol::messages::master::{RecoveryAnswer, Request, Response, RevocationList, RevocationReport};
 use gabion_protocol::net::Connection;
-use gabion_protocol::{Feature, ServerId, WireError};
+use gabion_protocol::{ServerId, WireError};
 use tokio::time::Instant;
 
 use super::handle::{ANSWER, Masters, ask, unexpected};
@@ -31,7 +31,7 @@ impl Masters {
         let is_recent = comparison
             .last
             .is_some_and(|last| last.elapsed() < Pace::of(server).revocations);
-        if is_recent || connection.peer().introduction.level < Feature::Revocations.level() {
+        if is_recent {
             return Ok(());
         }
         comparison.last = Some(Instant::now());

@@ -7,7 +7,7 @@ use std::time::Duration;
 use gabion_protocol::net::{Connection, HANDSHAKE_MAX, Observer, Progress, dial_early, dial_relayed};
 use gabion_protocol::paths::{Reach, Remote};
 use gabion_protocol::process::monotonic;
-use gabion_protocol::{ErrorCode, Feature, ServerId, WireError};
+use gabion_protocol::{ErrorCode, ServerId, WireError};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -96,12 +96,9 @@ impl Masters {
         }
         let (connections, mut redirects) = (self.0.connections.lock().clone(), JoinSet::new());
         for (follower, connection) in connections {
-            if connection.peer().introduction.level >= Feature::Paths.level() {
-                // A follower answers this report by naming the leader.
-                let report = self.address_report(server);
-                redirects
-                    .spawn(async move { Some((follower, ask(&connection, &report, ANSWER).await.err()?.leader?)) });
-            }
+            // A follower answers this report by naming the leader.
+            let report = self.address_report(server);
+            redirects.spawn(async move { Some((follower, ask(&connection, &report, ANSWER).await.err()?.leader?)) });
         }
         while let Some(redirect) = redirects.join_next().await {
             let Some((follower, leader)) = redirect.ok().flatten().filter(|(_, leader)| leader == address) else {

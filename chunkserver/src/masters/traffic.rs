@@ -2,7 +2,6 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use gabion_protocol::Feature;
 use gabion_protocol::messages::master::{Request, TrafficReport};
 use gabion_protocol::net::Connection;
 use gabion_protocol::{ServerId, WireError};
@@ -28,7 +27,7 @@ impl Masters {
                 .map(|disk| disk.counters.written_bytes.load(Relaxed))
                 .sum(),
         };
-        if connection.peer().introduction.level >= Feature::Traffic.level() && last.replace(report) != Some(report) {
+        if last.replace(report) != Some(report) {
             ask(connection, &Request::Traffic(report), ANSWER).await?;
         }
         Ok(())

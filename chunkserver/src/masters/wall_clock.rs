@@ -2,17 +2,18 @@
 
 use std::time::Duration;
 
+use gabion_protocol::WireError;
+use gabion_protocol::hello::LEVEL_MAX;
 use gabion_protocol::limits::CLOCK_REPORT_PERIOD;
 use gabion_protocol::messages::master::{Call, Envelope, Request, RequestFields};
 use gabion_protocol::net::Connection;
 use gabion_protocol::process::{monotonic, wall_ms};
-use gabion_protocol::{Feature, WireError};
 
 use super::handle::{ANSWER, ask};
 
 /// Sends a report if the monotonic time `due` has come, and sets the next one.
 pub(super) async fn report(connection: &Connection, due: &mut Duration) -> Result<(), WireError> {
-    if monotonic() >= *due && connection.peer().introduction.level >= Feature::SafeDefaults.level() {
+    if monotonic() >= *due && connection.peer().introduction.level >= LEVEL_MAX {
         *due = monotonic() + CLOCK_REPORT_PERIOD;
         let (call, fields) = (Call::Clock { wall_ms: wall_ms() }, RequestFields::default());
         ask(connection, &Request::Envelope(Envelope { call, fields }), ANSWER).await?;

@@ -13,7 +13,7 @@ use gabion_protocol::limits::{BLOCK_BYTES, PACKET_BYTES};
 use gabion_protocol::messages::data::{Request, Response, ToServer, WriteSpec};
 use gabion_protocol::messages::{Answer, decode};
 use gabion_protocol::net::Stream;
-use gabion_protocol::{ErrorCause, ErrorCode, Feature, ServerId, WireError};
+use gabion_protocol::{ErrorCause, ErrorCode, ServerId, WireError};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
@@ -219,15 +219,13 @@ impl Pipeline {
         let connected = timeout_at(deadline, next_hop::connect_lane(&self.peers, server)).await;
         let (connection, lane) = connected.unwrap_or_else(|_| Err(late()))?;
         let request = match queueing {
-            Some(queueing) if connection.peer().introduction.level >= Feature::BusyDisks.level() => {
-                Request::QueueWrite {
-                    spec: rest,
-                    wait_ms: queueing.time_left().as_millis() as u32,
-                    is_short: queueing.is_short,
-                    account: Account::current().map(|account| account.0),
-                }
-            }
-            _ => Request::OpenWrite(rest),
+            Some(queueing) => Request::QueueWrite {
+                spec: rest,
+                wait_ms: queueing.time_left().as_millis() as u32,
+                is_short: queueing.is_short,
+                account: Account::current().map(|account| account.0),
+            },
+            None => Request::OpenWrite(rest),
         };
         let exchange = async {
             let mut stream = connection.open_stream(ACKS_MAX)?;

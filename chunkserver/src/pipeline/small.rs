@@ -8,7 +8,7 @@ use gabion_protocol::frame::Kind;
 use gabion_protocol::limits::{PUT_CHUNKS_MAX, SMALL_CHUNK_BYTES};
 use gabion_protocol::messages::data::{Request, Response, SmallChunk, WriteSpec};
 use gabion_protocol::token::Grant;
-use gabion_protocol::{ErrorCode, Feature, ServerId, WireError};
+use gabion_protocol::{ErrorCode, ServerId, WireError};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{MemoryShare, Pipeline, Reserved, from_below, new_chunk, next_hop, rest_of};
@@ -202,7 +202,7 @@ impl Pipeline {
             .into_iter()
             .zip(chunks)
             .map(|((_, spec), chunk)| (spec, &chunk.packet));
-        let sealed = if chunks.len() > 1 && connection.peer().introduction.level >= Feature::Batches.level() {
+        let sealed = if chunks.len() > 1 {
             let mut payload = BytesMut::with_capacity(chunks.iter().map(|chunk| chunk.packet.bytes().len()).sum());
             let each = rests.map(|(spec, packet)| {
                 payload.extend_from_slice(packet.bytes());

@@ -14,7 +14,7 @@ use gabion_protocol::messages::data::{ReplicaCheck, Request, Response};
 use gabion_protocol::messages::master::{OrderResult, ServerAccess};
 use gabion_protocol::net::Connection;
 use gabion_protocol::token::{Grant, Token};
-use gabion_protocol::{ChunkId, Feature, Ino};
+use gabion_protocol::{ChunkId, Ino};
 
 use super::context::PacketSource;
 use super::orders::Latest;
@@ -46,22 +46,12 @@ impl Source {
 
     /// Returns the file that the chunk was written for, its offset there and its hint. Salvage needs them in every replica.
     pub(super) async fn describe(&self) -> Result<(Ino, u64, Hint), Failure> {
-        let request = match self.connection.peer().introduction.level >= Feature::Hints.level() {
-            true => Request::DescribeReplica { token: self.token() },
-            false => Request::Describe { token: self.token() },
+        let request = Request::DescribeReplica { token: self.token() };
+        let Response::Replica(record) = ask(&self.connection, &request).await?.0 else {
+            return Err(unexpected(self.token.grant.server).into());
         };
-        let (owner, file_offset, length, crc, hint) = match ask(&self.connection, &request).await?.0 {
-            Response::Replica(record) => (record.owner, record.file_offset, record.length, record.crc, record.hint),
-            Response::Described {
-                owner,
-                file_offset,
-                length,
-                crc,
-            } => (owner, file_offset, length, crc, Hint::default()),
-            _ => return Err(unexpected(self.token.grant.server).into()),
-        };
-        check_indexed((length, crc), self.known)?;
-        Ok((owner, file_offset, hint))
+        check_indexed((record.length, record.crc), self.known)?;
+        Ok((record.owner, record.file_offset, record.hint))
     }
 
     /// Reads the whole blocks in `range`, and checks them against their CRCs.

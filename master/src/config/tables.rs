@@ -10,7 +10,6 @@ use gabion_protocol::settings::Change::{Fixed, Online, RestartAll, Stored};
 use gabion_protocol::tls::TlsMode;
 use gabion_protocol::{limits, settings};
 use gabion_raft::Timings;
-use gabion_state::{LEVEL_FIRST, LEVEL_KNOWN};
 
 const SECOND: Span = ms(1_000);
 
@@ -43,27 +42,22 @@ settings! {
             "A change applies only to files that are deleted afterwards. A value of 0s makes deletions permanent. \
              Entries that are already in the trash keep their expiry time"
         )),
-        /// How far ahead a retention of Object Lock, or the lock of a snapshot, may end. It needs feature level 5.
+        /// How far ahead a retention of Object Lock, or the lock of a snapshot, may end.
         max_retention: Option<Span> = None => otherwise("366 days for client keys, and 100 years for operator keys")
             .within(SECOND, ms(RETENTION_MAX.ms()))
             .change(Stored(
                 "Existing locks keep their dates. Longer default retentions and locked schedules stay in place, but the locks \
                  that they create from now on are cut to this limit"
             )),
-        /// The feature level for a new cluster. A cluster that has never stored anything switches to this level automatically, once
-        /// all its masters and registered chunkservers support it. Set a lower level if some servers must run an older release.
-        level: Option<u32> = None => otherwise("the highest supported").within(LEVEL_FIRST, LEVEL_KNOWN).change(Fixed(
-            "The feature level cannot be lowered. To raise it, run `gabion admin upgrade finish`"
-        )),
-        /// The TLS mode of a new cluster: `"off"`, `"prefer"` or `"require"`. It needs feature level 3.
+        /// The TLS mode of a new cluster: `"off"`, `"prefer"` or `"require"`.
         tls: TlsMode = TlsMode::Require => change(Fixed(
             "The TLS mode has commands of its own. To change it, see `gabion admin tls --help`"
         )),
-        /// What a client key without a grant may do in a new cluster: `"none"` or `"full"`. It needs feature level 3.
+        /// What a client key without a grant may do in a new cluster: `"none"` or `"full"`.
         default_access: DefaultAccess = DefaultAccess::None => change(Fixed(
             "The default access has a command of its own. To change it, see `gabion admin key default --help`"
         )),
-        /// Where the file locks of mounts apply: `"cluster"` or `"local"`. Below feature level 3, they are always local.
+        /// Where the file locks of mounts apply: `"cluster"` or `"local"`.
         locks: LockScope = LockScope::Cluster => change(Stored(
             "A change applies to new mounts only, so remount those that are running"
         )),
@@ -103,7 +97,7 @@ settings! {
         /// How long a directory must stay unchanged before mounts can lease it again, after three recalls in quick succession.
         lease_quiet: Span = ms(2000) => change(Online),
         /// How often the leader advances the cluster's replicated clock, by which sessions and leases expire.
-        /// From feature level 4 on, the leader does so at least once a second.
+        /// The leader does so at least once a second.
         tick: Span = SECOND => within(ms(100), ms(10_000)).change(RestartAll),
         /// How long the master waits for requests in progress to finish when it shuts down.
         stop: Span = ms(5_000),

@@ -51,7 +51,7 @@ impl AccessPlan {
         format!(
             "{lost}\n  \
              - the grants of client keys, and the default for keys without a grant\n  \
-             - revoked keys, unless a chunkserver has stored the revocation, which it does from feature level 4 on\n  \
+             - revoked keys, unless a chunkserver has stored the revocation\n  \
              - the TLS mode\n  \
              - S3 access keys (a removed one comes back), bucket policies, ACLs and public access blocks\n  \
              - the owners and permissions of files\n  \

@@ -13,7 +13,7 @@ use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::messages::master::mirrors::MirrorRole;
 use gabion_protocol::process::wall_ms;
 use gabion_protocol::text::{count, printable, size};
-use gabion_protocol::{Feature, mounts, output};
+use gabion_protocol::{mounts, output};
 
 use super::access::{AccessPlan, describe_restored};
 use super::error::Failed;
@@ -27,7 +27,7 @@ use gabion_raft::store::memory::{Memory, MemoryLimits};
 use gabion_state::events::HealthChange;
 use gabion_state::events::note;
 use gabion_state::recovery::RecoveryStep;
-use gabion_state::{Command, LEVEL_KNOWN, mirrors, read};
+use gabion_state::{Command, mirrors, read};
 
 /// How long another master may take to accept a connection before it counts as stopped.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -344,7 +344,7 @@ fn plan(config: &Config, source: &Source, aside: &str) -> String {
     ));
     lines.push(format!(
         "The cluster will have feature level {} or higher, and every chunkserver must support its level.",
-        Feature::Suspension.level()
+        gabion_protocol::hello::LEVEL_MIN
     ));
     if Survivor::is_at(&config.dir) {
         lines.push(format!(
@@ -385,16 +385,8 @@ fn begin_timeline(
     state_of_ms: Option<i64>,
 ) -> Result<(), Failed> {
     let restored_ms = wall_ms();
-    let level = match read::cluster(staged.rows())? {
-        Some(_) => read::level(staged.rows())?,
-        None => config.cluster.level.unwrap_or(LEVEL_KNOWN),
-    };
-    // Masters of a lower level would ignore the suspension of the client keys.
-    let level = level.max(Feature::Suspension.level());
-    let bootstrap = first_commands::bootstrap(config, cluster, restored_ms);
-    apply_all(staged, [bootstrap, Command::SetLevel { level }])?;
-    let settings = first_commands::initial_settings(config, staged.rows(), restored_ms)?;
-    apply_all(staged, settings)?;
+    let first = first_commands::missing(config, cluster, staged.rows(), restored_ms)?;
+    apply_all(staged, first)?;
     let event = note(
         "RESTORED",
         &format!("the cluster's metadata was restored on m{}", config.id),

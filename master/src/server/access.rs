@@ -14,7 +14,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use gabion_protocol::Feature;
 use gabion_protocol::config::Span;
 use gabion_protocol::ids::{ChunkId, ClusterId, ReplicaNumber, ServerId, SessionId, StateTime, Timeline};
 use gabion_protocol::keys::{Identity, Key, Role, Ticket, wrap_connection_key};
@@ -141,10 +140,8 @@ impl<'a> Signer<'a> {
     ) -> Result<Self, RowsError> {
         let settings = read::cluster(rows)?.map(|cluster| cluster.settings);
         let token_ms = settings.map_or(0, |settings| settings.token_ms);
-        // Below that level, a client that comes back does not find a file whose name is gone, so its token has to last.
-        let is_short = asker.role != Role::Chunkserver && read::level(rows)? >= unlinked::LEVEL;
         let read_ms = settings
-            .filter(|_| is_short)
+            .filter(|_| asker.role != Role::Chunkserver)
             .map(|settings| unlinked::read_token_ms(&settings));
         Ok(Self {
             keys,
@@ -154,7 +151,7 @@ impl<'a> Signer<'a> {
             now: read::now(rows)?,
             token_ms,
             read_ms: read_ms.unwrap_or(token_ms),
-            limits_ranges: rows.rights().is_some() && read::level(rows)? >= Feature::SafeDefaults.level(),
+            limits_ranges: rows.rights().is_some() && read::is_upgraded(rows)?,
             timeline: restored::token_timeline(rows)?,
             table: keys.heartbeat_rows.current_servers(),
             servers: BTreeMap::new(),

@@ -14,7 +14,7 @@ use super::chunkservers::memory::ServerMemory;
 use super::classes::memory::Classes;
 use super::keys::memory::KeyMemory;
 use super::leases::memory::Leases;
-use super::levels::memory::Levels;
+use super::levels::Levels;
 use super::locks::memory::Holders;
 use super::operators::nonces::Nonces;
 use super::operators::server_scans::ServerScans;

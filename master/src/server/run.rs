@@ -341,11 +341,6 @@ fn tuning(config: &Config) -> Tuning {
 }
 
 impl Running {
-    #[cfg(test)]
-    pub(super) fn levels(&self) -> &super::levels::memory::Levels {
-        &self.master.memory.levels
-    }
-
     /// Returns the handle of Raft on this master.
     #[must_use]
     pub fn raft(&self) -> &RaftHandle {

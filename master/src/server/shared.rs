@@ -73,6 +73,11 @@ impl Master {
         Arc::clone(&self.in_effect.lock().1)
     }
 
+    /// Returns `timing.tick`, but at most the period that [`gabion_state::key::Deadline::LAG_MS`] allows for.
+    pub(super) fn tick_period(&self) -> Duration {
+        self.config.timing.tick.0.min(Duration::from_secs(1))
+    }
+
     /// Returns what this master knows about the processes of chunkservers.
     pub(super) fn processes(&self) -> MutexGuard<'_, Processes> {
         self.memory.servers.processes.lock()
@@ -173,13 +178,15 @@ impl Master {
     /// Returns the state with every command acknowledged before this call. Works only on the leader.
     pub(super) async fn view(&self) -> Result<View, WireError> {
         let view = self.raft.linearizable_view().await;
-        view.map_err(|error| self.propose_error("cannot read the metadata", error))
+        let view = view.map_err(|error| self.propose_error("cannot read the metadata", error))?;
+        self.refuse_old_level(view).await
     }
 
     /// As [`Self::view`], but confirmed by a majority instead of the leader's lease: it relies on no clock.
     pub(super) async fn proven_view(&self) -> Result<View, WireError> {
         let view = self.raft.read_index_view().await;
-        view.map_err(|error| self.propose_error("cannot read the metadata", error))
+        let view = view.map_err(|error| self.propose_error("cannot read the metadata", error))?;
+        self.refuse_old_level(view).await
     }
 
     /// Reads from the state that this master has, which may be old. A read that needs the disk does not block the runtime.

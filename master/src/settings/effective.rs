@@ -1,6 +1,5 @@
 //! Combines a master's configuration with the settings that the cluster has stored.
 
-use gabion_protocol::Feature;
 use gabion_protocol::config::{Size, Span};
 use gabion_protocol::ids::Timeline;
 use gabion_protocol::locks::LockScope;
@@ -26,11 +25,8 @@ pub(crate) struct ClusterState {
     pub(super) created_locks: Option<LockScope>,
     /// What operators have set since.
     pub(crate) set: OperatorSettings,
-    pub(super) level: u32,
     pub(super) default_access: DefaultAccess,
     pub(super) timeline: Timeline,
-    /// Whether anything was ever stored. Until then, `cluster.level` can still raise the level.
-    pub(crate) is_used: bool,
 }
 
 impl ClusterState {
@@ -46,9 +42,7 @@ impl ClusterState {
             created_locks: key::get(rows, &InitialLockScopeKey)?.map(|initial| initial.0),
             set,
             timeline: cluster.timeline,
-            level: read::level(rows)?,
             default_access: keys::policy(rows)?.unwrap_or_default().default,
-            is_used: !read::is_unused(rows)?,
         }))
     }
 
@@ -63,11 +57,7 @@ impl ClusterState {
 
     /// Returns where the file locks of new mounts apply.
     pub(crate) fn locks(&self) -> LockScope {
-        match self.chosen_locks() {
-            Some(scope) => scope,
-            None if self.level >= Feature::Locks.level() => LockScope::Cluster,
-            None => LockScope::Local,
-        }
+        self.chosen_locks().unwrap_or(LockScope::Cluster)
     }
 
     /// Returns the TLS mode. A mode that only a newer program knows counts as the strictest.
@@ -89,7 +79,6 @@ pub(crate) fn effective(file: &Config, cluster: &ClusterState) -> Config {
     config.cluster.trash = Span::from_millis(cluster.created.trash_ms);
     config.cluster.max_retention = None;
     config.cluster.default_access = cluster.default_access;
-    config.cluster.level = Some(cluster.level);
     config.cluster.tls = cluster.tls().mode;
     config.cluster.locks = cluster.locks();
     config.timing.session = Span::from_millis(cluster.periods.session_ms);

@@ -186,7 +186,6 @@ impl Survey {
     fn warning(&self, &Setting { key, change, .. }: &Setting, in_effect: &Values) -> Option<String> {
         let is_set = self.cluster.set.values.contains_key(key);
         let advice = match change {
-            Change::Fixed(_) if key == "cluster.level" && !self.cluster.is_used => return None,
             Change::Fixed(why) => format!(". {why}; remove the setting from the configuration"),
             Change::Stored(_) => format!(". To change the cluster's value, run: gabion admin config set {key} VALUE"),
             Change::Online if is_set => {

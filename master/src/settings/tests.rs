@@ -46,10 +46,8 @@ fn survey(m1: Pairs<'_>, m2: Pairs<'_>, set: Pairs<'_>) -> Survey {
             values: owned(set),
             ..OperatorSettings::default()
         },
-        level: 3,
         default_access: gabion_protocol::messages::master::DefaultAccess::None,
         timeline: gabion_protocol::ids::Timeline::FIRST,
-        is_used: true,
     };
     Survey::new(&config(m1), [(2, owned(m2))].into(), cluster)
 }
@@ -61,11 +59,7 @@ fn refusal(survey: &Survey, key: &str, value: Option<&str>) -> String {
 
 #[test]
 fn every_setting_has_a_row_and_survives_being_written_as_text() {
-    let config = config(&[
-        ("cluster.level", "2"),
-        ("cluster.max_retention", "9d"),
-        ("raft.keep_log_size", "1GiB"),
-    ]);
+    let config = config(&[("cluster.max_retention", "9d"), ("raft.keep_log_size", "1GiB")]);
     let values = values(&config);
     let rows: BTreeSet<_> = SETTINGS.iter().map(|setting| setting.key).collect();
     assert_eq!(rows, values.keys().map(String::as_str).collect());
@@ -132,7 +126,6 @@ fn a_refusal_names_its_cause() {
         ("cluster.replicas", "-1", "whole number"),
         ("cluster.chunk_size", "1000000", "a multiple of"),
         ("timing.session", "1h", "could run twice"),
-        ("cluster.level", "3", "upgrade finish"),
         ("raft.heartbeat", "100ms", "restart the masters"),
         ("scrub_rate", "1MiB", "that chunkserver and restart it"),
     ] {

@@ -288,9 +288,7 @@ fn describe<'a>(
         session: request.request.session,
         wall_ms: (world.level >= Added::ChangeTimes.level()).then_some(request.wall_ms),
         umask: fields.umask,
-        applies_permissions: world.level >= Added::Permissions.level()
-            && !fields.verbatim
-            && !is_copy,
+        applies_permissions: world.level >= Added::Permissions.level() && !fields.verbatim && !is_copy,
         claims_files: fields.claims,
     };
     Invocation {

@@ -51,6 +51,7 @@ pub struct Plan {
     ipv6: bool,
     namespaces: bool,
     is_closed: bool,
+    begins_at_previous_level: bool,
     master_tables: toml::Table,
     detects: Vec<Detect>,
     chunkserver_lines: String,
@@ -111,6 +112,13 @@ impl Plan {
     #[must_use]
     pub fn second_dir(mut self, node: &str, dir: &Path) -> Self {
         self.second_dirs.insert(node.to_owned(), dir.to_owned());
+        self
+    }
+
+    /// At the feature level of the previous release, as if its servers had just been upgraded.
+    #[must_use]
+    pub fn previous_level(mut self) -> Self {
+        self.begins_at_previous_level = true;
         self
     }
 

@@ -72,7 +72,10 @@ impl Cluster {
     /// # Panics
     /// If it runs already or cannot be started.
     pub fn start(&mut self, name: &str) {
-        let environment = self.plan.environments.get(name).cloned().unwrap_or_default();
+        let mut environment = self.plan.environments.get(name).cloned().unwrap_or_default();
+        if self.plan.begins_at_previous_level {
+            environment.push(("GABION_TEST_PREVIOUS_LEVEL", "1".to_owned()));
+        }
         let program = self.plan.program(self.node(name).program());
         let open_access = self.plan.open_access();
         let node = self.node_mut(name);

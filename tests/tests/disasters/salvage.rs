@@ -331,10 +331,12 @@ fn a_file_of_many_extents_appears_only_when_it_is_whole() {
 
 #[test]
 fn a_chunk_comes_back_from_the_intact_blocks_of_its_quarantined_replicas() {
-    // At this level no replica is repaired in place, and there is no server for a new one.
-    let plan = Cluster::plan().masters(1).master_tables("[cluster]\nlevel = 3\n");
-    let mut cluster = plan.start();
+    let mut cluster = Cluster::plan().masters(1).start();
     let (path, bytes) = upload(&cluster, "/damaged", MIB - 1);
+    // No replica is repaired in place on a draining server, and there is no server for a new one.
+    for server in ["c1", "c2", "c3"] {
+        operate(&cluster, &format!("admin server drain {server} --force --apply"));
+    }
     for (block, server) in (0..).zip(["c1", "c2", "c3"]) {
         damage::flip_logged_bit(&cluster.node(server).dir, &bytes, block * BLOCK_BYTES as u64);
     }

@@ -56,14 +56,20 @@ fn await_intact(cluster: &Cluster) {
 
 #[test]
 fn quarantined_replicas_serve_their_intact_blocks_to_readers_and_to_repair() {
-    // At this level nothing is repaired in place, so repair waits for the servers that could take a new replica.
-    let plan = Cluster::plan().masters(1).chunkservers(5);
-    let cluster = plan.master_tables("[cluster]\nlevel = 3\n").start();
+    let cluster = Cluster::plan().masters(1).chunkservers(5).start();
+    let drain = |option| {
+        for server in HOLDERS {
+            let command = ["admin", "server", "drain", server, option, "--apply"];
+            cluster.operator().args(command).run().ok();
+        }
+    };
     cluster.begin_maintenance(&["c4", "c5"]);
     let files = [
         upload(&cluster, "/large", MIB + 5 * BLOCK + 77),
         upload(&cluster, "/small", 100_000),
     ];
+    // Nothing is repaired in place on a draining server, so repair waits for the servers that could take a new replica.
+    drain("--force");
     damage_large(&cluster, &files[0]);
     damage_small(&cluster, &files[1]);
     assert_right(&cluster, &files);
@@ -73,6 +79,7 @@ fn quarantined_replicas_serve_their_intact_blocks_to_readers_and_to_repair() {
     });
     assert_right(&cluster, &files);
     cluster.end_maintenance(&["c4", "c5"]);
+    drain("--cancel");
     await_intact(&cluster);
     assert_right(&cluster, &files);
 }

@@ -119,19 +119,3 @@ fn bin() -> String {
     let program = gabion_tests::binaries::binary("gabion");
     program.parent().unwrap().display().to_string()
 }
-
-/// Where masters of the first release may still come back, holes are sent as zeros.
-#[test]
-fn a_cluster_of_the_first_level_stores_zeros() {
-    let cluster = Cluster::plan()
-        .masters(1)
-        .master_tables("[cluster]\nlevel = 1\n")
-        .start();
-    let local = cluster.scratch("local");
-    sparse(&local, 20 * MIB, &[9 * MIB]);
-    cluster.gabion().arg("upload").arg(&local).arg("/f").run().ok();
-    let back = cluster.scratch("back");
-    cluster.gabion().args(["download", "/f"]).arg(&back).run().ok();
-    assert!(content::same(&local, &back));
-    cluster.assert_clean();
-}

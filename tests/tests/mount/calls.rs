@@ -183,22 +183,17 @@ fn inode_numbers_in_snapshots_fit_a_double_and_tell_links_from_other_files() {
 #[test]
 fn fallocate_goes_by_the_length_that_the_masters_have() {
     needs!("fallocate");
-    for level in [3, 4] {
-        let cluster = Cluster::plan()
-            .masters(1)
-            .master_tables(&format!("[cluster]\nlevel = {level}\n"))
-            .start();
-        let mount = Mount::start(&cluster, &["--cache", "1h"]);
-        let mut program = mount.program();
-        program.run("f = open('f', O_CREAT | O_RDWR); g = open('f', O_RDONLY); fstat(f)");
-        mount.run("printf abc | gabion append - /f");
-        program.run("posix_fallocate(f, 4, 1); posix_fallocate(f, 0, 2)");
-        assert_eq!(program.run("pread(g, 9, 0)"), r"b'abc\x00\x00'");
-        // The hole replaces more extents than one command may.
-        program.run("[pwrite(f, b'x', 2 * n) for n in range(2500)]; fsync(f)");
-        mount.run("fallocate --punch-hole --offset 1 --length 1T f");
-        program.run("assert Path('f').read_bytes() == b'x' + bytes(4998)");
-    }
+    let cluster = Cluster::plan().masters(1).start();
+    let mount = Mount::start(&cluster, &["--cache", "1h"]);
+    let mut program = mount.program();
+    program.run("f = open('f', O_CREAT | O_RDWR); g = open('f', O_RDONLY); fstat(f)");
+    mount.run("printf abc | gabion append - /f");
+    program.run("posix_fallocate(f, 4, 1); posix_fallocate(f, 0, 2)");
+    assert_eq!(program.run("pread(g, 9, 0)"), r"b'abc\x00\x00'");
+    // The hole replaces more extents than one command may.
+    program.run("[pwrite(f, b'x', 2 * n) for n in range(2500)]; fsync(f)");
+    mount.run("fallocate --punch-hole --offset 1 --length 1T f");
+    program.run("assert Path('f').read_bytes() == b'x' + bytes(4998)");
 }
 
 #[test]

@@ -143,16 +143,6 @@ fn calls_at_the_same_moment_happen_one_after_the_other_with_write_back() {
     compare_at_once(&Cluster::borrowed(), &["--write-back"], scaled(1, 20), groups);
 }
 
-#[test]
-fn changes_of_content_at_the_same_moment_happen_one_after_the_other_at_level_3() {
-    needs!();
-    let cluster = Cluster::plan()
-        .masters(1)
-        .master_tables("[cluster]\nlevel = 3\n")
-        .start();
-    compare_at_once(&cluster, &[], scaled(2, 60), "content");
-}
-
 /// Runs for an hour, or for `GABION_TEST_DIFFERENTIAL_SECONDS`.
 #[test]
 fn all_clients_agree_while_leaders_are_killed() {

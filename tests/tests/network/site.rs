@@ -3,7 +3,6 @@
 use std::io::Write as _;
 use std::time::{Duration, Instant};
 
-use gabion_protocol::Feature;
 use gabion_protocol::tls::TlsMode;
 use gabion_tests::command::{Outcome, Tool};
 use gabion_tests::mount::{self, Mount, Program};
@@ -65,9 +64,6 @@ impl Site {
             files: 0,
             rounds: 0,
         };
-        until("the cluster has all features", DEADLINE, || {
-            (site.cluster.status().level >= Feature::Paths.level()).then_some(())
-        });
         site.operate("mkdir /work").ok();
         for (name, other) in [("u1", "u2"), ("u2", "u1")] {
             site.cluster.issue("client", name, &format!("{name}.key"));

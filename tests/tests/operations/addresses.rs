@@ -354,7 +354,7 @@ fn a_cluster_of_fba1805_moves_without_an_upgrade() {
     cluster.start("m2");
     await_recorded(&cluster);
 
-    assert_eq!(cluster.status().level, release.level);
+    assert_eq!(cluster.status().level, gabion_protocol::hello::LEVEL_MIN);
     assert_same(&kept["tree"], &catalogue::all(&cluster)["tree"]);
     cluster
         .gabion()

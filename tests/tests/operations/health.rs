@@ -256,22 +256,18 @@ fn a_late_scrub_ends_with_a_pass() {
     });
 }
 
-/// Events wait for their feature level. Then each change has one, with the operator's name; files, reads, repeated changes and
+/// Each change has an event, with the operator's name; files, reads, repeated changes and
 /// idle time have none.
 #[test]
 fn changes_of_operators_are_events_and_nothing_else_is() {
-    let cluster = Cluster::plan()
-        .plain()
-        .masters(1)
-        .master_tables("[cluster]\nlevel = 1\n")
-        .start();
+    let cluster = Cluster::plan().plain().masters(1).previous_level().start();
     assert!(
         admin(&cluster, "health --wait 60s")
             .ok()
             .text()
             .contains("note UPGRADE_OPEN")
     );
-    admin(&cluster, "events").fails(1, &["level 2"]);
+    let earlier = cluster.events().len();
     let key = cluster.issue("operator", "ann", "ann.key");
     for change in [
         "upgrade finish",
@@ -292,17 +288,17 @@ fn changes_of_operators_are_events_and_nothing_else_is() {
         "{health}"
     );
     upload(&cluster, "/f", "2");
-    let finished = format!("feature level: 1 -> {}", cluster.status().level);
+    let finished = format!("feature level: 5 -> {}", cluster.status().level);
     let expected = [
         finished.as_str(),
         "balance: running -> stopped",
         "chunkserver c2: in service -> in maintenance for 2 h",
     ];
     until("the changes are logged", DEADLINE, || {
-        (cluster.events().len() >= expected.len()).then_some(())
+        (cluster.events().len() >= earlier + expected.len()).then_some(())
     });
     watch(seconds(3), || {
-        let events = cluster.events();
+        let events = cluster.events().split_off(earlier);
         let is_right = events.iter().map(|event| &event["text"]).eq(expected)
             && events.iter().all(|event| event["operator"] == "ann");
         (!is_right).then(|| format!("{events:?}"))

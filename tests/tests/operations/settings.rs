@@ -5,7 +5,7 @@
 use gabion_client::CreateOptions;
 use gabion_tests::command::Outcome;
 use gabion_tests::process::read_log;
-use gabion_tests::{Cluster, DEADLINE, MIB, load, released, until};
+use gabion_tests::{Cluster, DEADLINE, MIB, load, until};
 
 fn config(cluster: &Cluster, line: &str) -> Outcome {
     cluster.operator().args(["admin", "config"]).args(line.split(' ')).run()
@@ -156,17 +156,8 @@ fn new_defaults_apply_to_new_files_and_break_no_running_client() {
 }
 
 #[test]
-fn the_commands_of_the_manual_work_once_the_upgrade_is_finished() {
-    let cluster = Cluster::plan().plain().masters(1).chunkservers(0);
-    let cluster = cluster.master_tables("[cluster]\nlevel = 2").start();
-    assert_eq!(get(&cluster, "cluster.level"), "2 from creation");
-    let refused = config(&cluster, "set balance.threshold 7 --apply");
-    assert!(
-        refused.code() != 0 && refused.to_string().contains("upgrade"),
-        "{refused}"
-    );
-    released::finish_upgrade(&cluster);
-
+fn the_commands_of_the_manual_work() {
+    let cluster = Cluster::plan().plain().masters(1).chunkservers(0).start();
     let page = std::fs::read_to_string("../docs/reference/configuration.md").unwrap();
     for line in page
         .lines()

@@ -1,19 +1,17 @@
-//! The feature level: a new cluster takes the highest by itself; one that is kept at the first level does all its work there,
-//! as a cluster does whose masters are exchanged one after another, until an operator finishes the upgrade.
+//! The feature level: a new cluster has the highest. One at the previous level does all its work there, as it does while its servers
+//! are upgraded, until an operator finishes the upgrade.
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
 use std::time::{Duration, Instant};
 
-use gabion_protocol::hello::LEVEL_MAX;
+use gabion_protocol::hello::{LEVEL_MAX, LEVEL_MIN};
 use gabion_tests::cluster::Cluster;
 use gabion_tests::command::{Outcome, Tool};
 use gabion_tests::load::Load;
 use gabion_tests::released::finish_upgrade;
 use gabion_tests::{DEADLINE, MIB, content, seconds, until};
 use serde_json::Value;
-
-const KEPT_LOW: &str = "[cluster]\nlevel = 1\n";
 
 fn upgrade(cluster: &Cluster) -> Tool {
     cluster.operator().args(["admin", "upgrade"])
@@ -50,7 +48,7 @@ fn wait_level(cluster: &Cluster, level: u32) {
 
 /// Nobody has to know of levels who sets a cluster up. After everything was killed and started, the level is what it was.
 #[test]
-fn a_new_cluster_rises_by_itself() {
+fn a_new_cluster_has_the_highest_level() {
     let mut cluster = Cluster::plan().start();
     wait_level(&cluster, LEVEL_MAX);
     let now = await_ready_masters(&cluster, 3);
@@ -70,12 +68,12 @@ fn a_new_cluster_rises_by_itself() {
     cluster.assert_clean();
 }
 
-/// At the first level everything works. The level stays over restarts, does not rise while a master is missing, which is
+/// At the previous level everything works. The level stays over restarts, does not rise while a master is missing, which is
 /// named, and rises under load when an operator says so; no client notices. A command that needs a higher level and is logged
 /// all the same would break the first part, a level that rises with a master missing the second.
 #[test]
 fn a_cluster_that_is_kept_low_works_and_rises_when_told() {
-    let mut cluster = Cluster::plan().master_tables(KEPT_LOW).start();
+    let mut cluster = Cluster::plan().previous_level().start();
     ordinary_work(&cluster);
     let load = Load::start(&cluster, 4);
     load.await_progress(40, seconds(60));
@@ -92,7 +90,7 @@ fn a_cluster_that_is_kept_low_works_and_rises_when_told() {
     let missing = await_ready_masters(&cluster, 2);
     assert_eq!(
         (&missing["level"], &missing["can_finish"]),
-        (&1.into(), &false.into()),
+        (&LEVEL_MIN.into(), &false.into()),
         "{missing}"
     );
     let named: Vec<_> = missing["masters"]
@@ -105,7 +103,7 @@ fn a_cluster_that_is_kept_low_works_and_rises_when_told() {
     assert_eq!(format!("m{}", named[0]["id"]), follower);
     cluster.start(&follower);
     cluster.wait_ready();
-    wait_level(&cluster, 1);
+    wait_level(&cluster, LEVEL_MIN);
 
     until("all masters can be reached", seconds(60), || {
         status(&cluster)["can_finish"].as_bool()?.then_some(())
@@ -189,5 +187,5 @@ fn ordinary_work(cluster: &Cluster) {
     assert_eq!(gabion(&["cat", "/a/.snapshot/then/small"]).stdout, b"small and more");
     assert_eq!(gabion(&["cat", "/a/b/large"]).stdout, large);
     assert_eq!(gabion(&["cat", "/copy/large"]).stdout, large);
-    assert_eq!(status(cluster)["level"], 1);
+    assert_eq!(status(cluster)["level"], LEVEL_MIN);
 }

@@ -61,7 +61,7 @@ fn start_alone(arguments: &[&str]) -> (Cluster, Gateway) {
 /// [backdate](Attributes::backdate) a file.
 fn start_without_ages() -> (Cluster, Gateway) {
     let plan = Cluster::plan().masters(1).chunkservers(3);
-    let cluster = plan.master_tables("[cluster]\nlevel = 5").start();
+    let cluster = plan.previous_level().start();
     let s3 = Gateway::start(&cluster, &[]);
     s3.create_bucket("data");
     (cluster, s3)

@@ -9,12 +9,12 @@ use gabion_tests::load::{connect, get, put};
 use gabion_tests::proxy::Loss;
 use gabion_tests::{Cluster, DEADLINE, until};
 
-use super::{operate, start, trail, two_teams, wait_for_level};
+use super::{operate, trail, two_teams};
 use crate::namespace::exactly_once::with_proxies;
 
 #[test]
 fn the_trail_says_who_changed_what() {
-    let cluster = start(Cluster::plan().masters(1));
+    let cluster = Cluster::plan().masters(1).start();
     let (ann, bob) = two_teams(&cluster);
     let follow = "admin audit -f --key bob --since 1h -o jsonl".split(' ');
     let mut following = cluster.operator().args(follow).start_piped();
@@ -75,7 +75,7 @@ fn the_trail_says_who_changed_what() {
 
 #[test]
 fn a_program_names_the_user_of_each_replacement() {
-    let cluster = start(Cluster::plan().masters(1));
+    let cluster = Cluster::plan().masters(1).start();
     let long = "ü".repeat(100);
     cluster.runtime().block_on(async {
         let client = connect(&cluster.access()).await;
@@ -98,7 +98,7 @@ fn a_program_names_the_user_of_each_replacement() {
 
 #[test]
 fn commands_of_different_users_keep_their_names_in_a_batch() {
-    let cluster = start(Cluster::plan().masters(1));
+    let cluster = Cluster::plan().masters(1).start();
     let user = |number: usize| (!number.is_multiple_of(4)).then(|| format!("user{number}"));
     cluster.runtime().block_on(async {
         let client = &connect(&cluster.access()).await;
@@ -128,7 +128,6 @@ fn commands_of_different_users_keep_their_names_in_a_batch() {
 #[test]
 fn a_removal_that_is_retried_after_a_failover_has_one_record() {
     let (mut cluster, proxies) = with_proxies(Cluster::plan());
-    wait_for_level(&cluster);
     operate(&cluster, "touch /f");
     let client = cluster.runtime().block_on(connect(&cluster.access()));
     // The outage keeps the command from being sent again before the leader is dead.

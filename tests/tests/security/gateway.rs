@@ -4,11 +4,11 @@ use gabion_tests::s3::Gateway;
 use gabion_tests::{Cluster, DEADLINE, MIB, content, until};
 use serde_json::json;
 
-use super::{User, operate, start, trail};
+use super::{User, operate, trail};
 use crate::operations::monitoring::http::metrics;
 
 fn start_with_bucket(arguments: &[&str]) -> (Cluster, Gateway) {
-    let cluster = start(Cluster::plan().masters(1));
+    let cluster = Cluster::plan().masters(1).start();
     let s3 = Gateway::start(&cluster, arguments);
     s3.create_bucket("data");
     (cluster, s3)
@@ -118,7 +118,7 @@ fn an_overwrite_succeeds_if_its_object_is_deleted_meanwhile() {
 
 #[test]
 fn a_denial_of_the_gateways_own_key_is_a_403_that_explains_itself() {
-    let cluster = start(Cluster::plan().masters(1));
+    let cluster = Cluster::plan().masters(1).start();
     let User(access) = User::new(&cluster, "client", "web");
     operate(&cluster, "mkdir /s3");
     operate(&cluster, "admin key grant web /s3 --write --apply");

@@ -7,7 +7,7 @@ use gabion_tests::{Cluster, MIB, content};
 use object_store::ObjectStoreExt as _;
 use object_store::multipart::MultipartStore as _;
 
-use super::{DENIED, User, operate, start, two_teams};
+use super::{DENIED, User, operate, two_teams};
 
 /// Runs one of each kind of command as the Ann of [`two_teams`]. The programs of earlier releases know all of them.
 pub(super) fn everyday_work(cluster: &Cluster, ann: &User) {
@@ -69,7 +69,7 @@ pub(super) fn everyday_work(cluster: &Cluster, ann: &User) {
 
 #[test]
 fn a_confined_key_does_everyday_work() {
-    let cluster = start(Cluster::plan());
+    let cluster = Cluster::plan().start();
     let (ann, bob) = two_teams(&cluster);
     everyday_work(&cluster, &ann);
     let own = "key     ann\nrole    client\nread    /shared\nmanage  /teams/a\n";
@@ -113,7 +113,7 @@ fn a_confined_key_does_everyday_work() {
 
 #[test]
 fn grants_and_the_default_change_only_with_apply() {
-    let cluster = start(Cluster::plan().masters(1));
+    let cluster = Cluster::plan().masters(1).start();
     let (ann, _) = two_teams(&cluster);
     let new = User::new(&cluster, "client", "new");
     for (change, user, line, is_allowed_afterwards) in [

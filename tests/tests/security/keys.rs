@@ -10,7 +10,7 @@ use gabion_tests::load::{connect, connect_within};
 use gabion_tests::proxy::{CARRIED, Loss};
 use gabion_tests::{Cluster, DEADLINE, Detect, MIB, content, seconds, until};
 
-use super::{DENIED, User, code, operate, start, wait_for_level};
+use super::{DENIED, User, code, operate};
 use crate::common::SHORT_TOKENS;
 use crate::namespace::exactly_once::with_proxies;
 
@@ -30,7 +30,7 @@ fn access(cluster: &Cluster, name: &str) -> String {
 
 #[test]
 fn a_revoked_key_is_refused_on_open_connections_and_after_a_restart() {
-    let mut cluster = start(Cluster::plan());
+    let mut cluster = Cluster::plan().start();
     let ann = User::new(&cluster, "client", "ann");
     // With this timeout, a client that waited for the masters that are down would exceed every deadline.
     let client = cluster.runtime().block_on(connect_within(&ann.0, seconds(3600)));
@@ -81,7 +81,7 @@ fn a_revoked_key_is_refused_on_open_connections_and_after_a_restart() {
 /// Appends reach the masters through a chunkserver, so closing the key's connections does not stop them.
 #[test]
 fn revocation_stops_forwarded_appends_and_reads() {
-    let cluster = start(Cluster::plan().masters(1).master_tables(SHORT_TOKENS));
+    let cluster = Cluster::plan().masters(1).master_tables(SHORT_TOKENS).start();
     let ann = User::new(&cluster, "client", "ann");
     ann.tool(&cluster, "upload - /large")
         .run_with(&content::bytes(1, MIB))
@@ -129,7 +129,6 @@ fn revocation_stops_forwarded_appends_and_reads() {
 #[test]
 fn a_command_that_ran_before_the_revocation_has_an_unknown_outcome() {
     let (cluster, proxies) = with_proxies(Cluster::plan().masters(1));
-    wait_for_level(&cluster);
     operate(&cluster, "touch /log");
     // The operator bypasses the proxies, which are down meanwhile.
     let direct = cluster.node("m1").address.clone();
@@ -168,7 +167,7 @@ fn a_command_that_ran_before_the_revocation_has_an_unknown_outcome() {
 
 #[test]
 fn an_operator_key_can_be_revoked_but_not_by_itself() {
-    let cluster = start(Cluster::plan().masters(1));
+    let cluster = Cluster::plan().masters(1).start();
     let eve = User::new(&cluster, "operator", "eve");
     let own = eve.tool(&cluster, "admin key revoke eve --role operator --apply").run();
     assert_ne!(own.code(), 0, "{own}");
@@ -196,7 +195,7 @@ fn an_operator_key_can_be_revoked_but_not_by_itself() {
 #[test]
 fn a_revoked_chunkserver_receives_no_replicas() {
     let plan = Cluster::plan().masters(1).chunkservers(4);
-    let cluster = start(plan.short_timeouts(Detect::Chunkservers));
+    let cluster = plan.short_timeouts(Detect::Chunkservers).start();
     revoke(&cluster, "chunkserver", "c4");
     cluster.wait_server("c4", false);
     cluster.gabion().args(["upload", "-", "/f"]).run_with(b"text").ok();
@@ -211,7 +210,7 @@ fn a_revoked_chunkserver_receives_no_replicas() {
 
 #[test]
 fn revoked_chunkservers_return_with_their_data_under_new_keys() {
-    let mut cluster = start(Cluster::plan().masters(1));
+    let mut cluster = Cluster::plan().masters(1).start();
     operate(&cluster, "mkdir /d");
     cluster.gabion().args(["upload", "-", "/d/f"]).run_with(b"text").ok();
     operate(&cluster, "snapshot create /d@s");
@@ -236,37 +235,8 @@ fn revoked_chunkservers_return_with_their_data_under_new_keys() {
 }
 
 #[test]
-fn below_level_3_the_commands_advise_finishing_the_upgrade() {
-    let cluster = Cluster::plan()
-        .plain()
-        .masters(1)
-        .master_tables("[cluster]\nlevel = 2\n")
-        .start();
-    operate(&cluster, "mkdir /a");
-    for line in [
-        "key list",
-        "key grant ann /a --read --apply",
-        "key withdraw ann /a --apply",
-        "key default none --apply",
-        "key revoke ann --role client --apply",
-        "audit",
-    ] {
-        let refused = cluster.operator().arg("admin").args(line.split(' ')).run();
-        refused.fails(1, &["WRONG_VERSION", "gabion admin upgrade"]);
-    }
-    let own = cluster.gabion().arg("whoami").run().ok().text();
-    assert_eq!(own, "key     tester\nrole    client\nmanage  /\n");
-    cluster.runtime().block_on(async {
-        let client = connect(&cluster.access()).await;
-        gabion_client::on_behalf_of("ann", client.delete(&fs_path("/a")))
-            .await
-            .unwrap();
-    });
-}
-
-#[test]
 fn a_grant_that_has_lost_its_directory_is_reported() {
-    let cluster = start(Cluster::plan().masters(1));
+    let cluster = Cluster::plan().masters(1).start();
     operate(&cluster, "mkdir -p /teams/a");
     operate(&cluster, "admin key grant ann /teams/a --write --apply");
     for (away, back) in [

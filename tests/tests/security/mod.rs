@@ -18,26 +18,13 @@ mod tls;
 
 use gabion_protocol::keys::{KeyFile, KeyOwner};
 use gabion_protocol::net::{Connection, Dialer, dial};
-use gabion_protocol::{ErrorCode, Feature, WireError};
+use gabion_protocol::{ErrorCode, WireError};
 use gabion_tests::cluster::Access;
 use gabion_tests::command::{Outcome, Tool};
-use gabion_tests::{Cluster, DEADLINE, Plan, until};
+use gabion_tests::{Cluster, DEADLINE};
 
 /// The exit code of a command that is not authorised.
 const DENIED: i32 = 6;
-
-/// Starts a cluster, and waits until it can confine keys.
-fn start(plan: Plan) -> Cluster {
-    let cluster = plan.start();
-    wait_for_level(&cluster);
-    cluster
-}
-
-fn wait_for_level(cluster: &Cluster) {
-    until("the cluster can confine keys", DEADLINE, || {
-        (cluster.status().level >= Feature::Access.level()).then_some(())
-    });
-}
 
 /// Runs `gabion` with the words of `line` as an operator, and asserts that it succeeds.
 #[track_caller]

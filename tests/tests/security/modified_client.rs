@@ -20,7 +20,7 @@ use gabion_protocol::{ErrorCode, Ino, WireError};
 use gabion_tests::cluster::fs_path;
 use gabion_tests::{Cluster, DEADLINE, MIB, content};
 
-use super::{User, code, operate, start, two_teams};
+use super::{User, code, operate, two_teams};
 
 /// A connection to the leader, with a session.
 struct Raw<'a> {
@@ -85,7 +85,7 @@ fn change(file: Ino, what: Change) -> Op {
 
 #[test]
 fn a_guessed_inode_number_is_answered_like_a_removed_one() {
-    let cluster = start(Cluster::plan().masters(1));
+    let cluster = Cluster::plan().masters(1).start();
     let (ann, bob) = two_teams(&cluster);
     operate(&cluster, "admin key grant bob /shared --read --apply");
     let (ann, bob) = (Raw::new(&cluster, &ann), Raw::new(&cluster, &bob));
@@ -137,7 +137,7 @@ fn a_guessed_inode_number_is_answered_like_a_removed_one() {
 
 #[test]
 fn the_session_and_the_chunks_of_another_key_cannot_be_used() {
-    let cluster = start(Cluster::plan());
+    let cluster = Cluster::plan().start();
     let (ann_user, bob_user) = two_teams(&cluster);
     ann_user.may(&cluster, "touch /teams/a/f");
     bob_user.may(&cluster, "touch /teams/b/f");
@@ -207,7 +207,7 @@ fn the_session_and_the_chunks_of_another_key_cannot_be_used() {
 
 #[test]
 fn the_trash_symlinks_snapshots_and_errors_reveal_nothing() {
-    let cluster = start(Cluster::plan().masters(1));
+    let cluster = Cluster::plan().masters(1).start();
     let (ann, bob) = two_teams(&cluster);
     bob.may(&cluster, "snapshot create /teams/b@hidden");
     operate(&cluster, "snapshot create /teams@all");
@@ -269,7 +269,7 @@ fn the_trash_symlinks_snapshots_and_errors_reveal_nothing() {
 
 #[test]
 fn a_token_gives_only_the_bytes_that_its_file_shows() {
-    let cluster = start(Cluster::plan().masters(1));
+    let cluster = Cluster::plan().masters(1).start();
     let (ann, _) = two_teams(&cluster);
     let (raw, key) = (Raw::new(&cluster, &ann), KeyFile::load(&ann.0.key_file).unwrap().key);
     // A chunkserver keeps a small chunk in its log, and a large one in a file.
@@ -340,7 +340,7 @@ fn a_token_gives_only_the_bytes_that_its_file_shows() {
 /// The secret of an access key would let a key that may only read write through the S3 gateway.
 #[test]
 fn a_reader_gets_no_s3_secret_even_from_a_copy() {
-    let cluster = start(Cluster::plan().masters(1));
+    let cluster = Cluster::plan().masters(1).start();
     let (ann, _) = two_teams(&cluster);
     operate(
         &cluster,

@@ -3,7 +3,7 @@
 use gabion_tests::mount::{Mount, is_possible, kernel_is_at_least};
 use gabion_tests::{Cluster, DEADLINE, until};
 
-use super::{User, operate, start, trail, two_teams};
+use super::{User, operate, trail, two_teams};
 
 pub(super) fn mount(cluster: &Cluster, user: &User, arguments: &[&str]) -> Mount {
     let key = ["--key-file", user.0.key_file.to_str().unwrap()];
@@ -33,7 +33,7 @@ fn a_confined_key_can_mount_the_root_and_its_own_directory() {
     if !is_possible(&[]) {
         return;
     }
-    let cluster = start(Cluster::plan().masters(1));
+    let cluster = Cluster::plan().masters(1).start();
     let (ann, _) = two_teams(&cluster);
     let root = mount(&cluster, &ann, &[]);
     everyday_work(&root);
@@ -62,7 +62,7 @@ fn the_mount_of_a_key_that_may_only_write_removes_files_into_the_trash() {
     if !is_possible(&[]) {
         return;
     }
-    let cluster = start(Cluster::plan().masters(1));
+    let cluster = Cluster::plan().masters(1).start();
     let (ann, _) = two_teams(&cluster);
     operate(&cluster, "admin key grant ann /teams/a --write --apply");
     everyday_work(&mount(&cluster, &ann, &["--now"]));
@@ -81,7 +81,7 @@ fn a_directory_that_is_out_of_reach_does_not_look_empty() {
     if !is_possible(&[]) {
         return;
     }
-    let cluster = start(Cluster::plan().masters(1));
+    let cluster = Cluster::plan().masters(1).start();
     let (ann, _) = two_teams(&cluster);
     operate(&cluster, "touch /teams/a/file");
     let mounts = ["/teams/a", "/"].map(|path| mount(&cluster, &ann, &["--cache", "1h", path]));
@@ -102,7 +102,7 @@ fn a_lease_ends_with_the_right_to_read() {
     if !is_possible(&[]) {
         return;
     }
-    let cluster = start(Cluster::plan().masters(1));
+    let cluster = Cluster::plan().masters(1).start();
     let (ann, _) = two_teams(&cluster);
     operate(
         &cluster,
@@ -129,7 +129,7 @@ fn an_open_file_fails_once_it_leaves_the_grant_or_the_key_is_revoked() {
     if !is_possible(&[]) {
         return;
     }
-    let cluster = start(Cluster::plan().masters(1));
+    let cluster = Cluster::plan().masters(1).start();
     let (ann, _) = two_teams(&cluster);
     // With this timeout, a mount that retried a denial would exceed every deadline.
     let mount = mount(&cluster, &ann, &["--wait", "1h", "/teams/a"]);
@@ -162,7 +162,7 @@ fn locks_need_the_rights_on_their_file_and_end_when_the_key_is_revoked() {
     if !is_possible(&[]) {
         return;
     }
-    let cluster = start(Cluster::plan().masters(1));
+    let cluster = Cluster::plan().masters(1).start();
     let (ann, _) = two_teams(&cluster);
     let mounts = [mount(&cluster, &ann, &[]), Mount::start(&cluster, &[])];
     let [mut confined, mut full] = mounts.each_ref().map(Mount::program);
@@ -193,7 +193,7 @@ fn an_open_file_that_returns_to_the_grant_is_current_again() {
     if !is_possible(&[]) {
         return;
     }
-    let cluster = start(Cluster::plan().masters(1));
+    let cluster = Cluster::plan().masters(1).start();
     let (ann, _) = two_teams(&cluster);
     let mount = mount(&cluster, &ann, &["--cache", "1h"]);
     let mut program = mount.program();
@@ -234,7 +234,7 @@ fn a_withdrawn_grant_detaches_no_nested_mount() {
     if !is_possible(&["mount"]) {
         return;
     }
-    let cluster = start(Cluster::plan().masters(1));
+    let cluster = Cluster::plan().masters(1).start();
     let (ann, _) = two_teams(&cluster);
     operate(&cluster, "mkdir /teams/a/secrets");
     let errno = if kernel_is_at_least((7, 3)) { "EACCES" } else { "ENOMEM" };
@@ -272,7 +272,7 @@ fn a_withdrawn_name_does_not_look_removed_from_another_pid_namespace() {
     if !is_possible(&["unshare"]) {
         return;
     }
-    let cluster = start(Cluster::plan().masters(1));
+    let cluster = Cluster::plan().masters(1).start();
     let (ann, _) = two_teams(&cluster);
     operate(&cluster, "mkdir -p /teams/a/work/secrets");
     let (mount, key) = (Mount::prepare(&cluster), &ann.0.key_file);

@@ -6,12 +6,12 @@ use gabion_tests::Cluster;
 use gabion_tests::cluster::Access;
 use gabion_tests::command::Outcome;
 
-use super::{DENIED, operate, start};
+use super::{DENIED, operate};
 use crate::operations::setup::commands;
 
 #[test]
 fn a_team_is_added_and_one_of_its_keys_is_revoked() {
-    let cluster = start(Cluster::plan().masters(1));
+    let cluster = Cluster::plan().masters(1).start();
     let directory = cluster.scratch("operator");
     std::fs::create_dir(&directory).unwrap();
     std::os::unix::fs::symlink(cluster.path(), directory.join("cluster")).unwrap();

@@ -5,12 +5,12 @@ use gabion_tests::mount::is_possible;
 use gabion_tests::released::FBA1805;
 use gabion_tests::s3::Gateway;
 
-use super::{DENIED, User, grants, mount, operate, start, trail, two_teams};
+use super::{DENIED, User, grants, mount, operate, trail, two_teams};
 
 #[test]
 fn released_programs_work_unconfined_and_confined() {
     let Some(programs) = FBA1805.programs() else { return };
-    let mut cluster = start(Cluster::plan().plain().masters(1));
+    let mut cluster = Cluster::plan().plain().masters(1).start();
     let (ann, bob) = two_teams(&cluster);
     operate(&cluster, "admin key revoke bob --role client --apply");
     let old = User::new(&cluster, "client", "old");

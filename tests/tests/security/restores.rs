@@ -2,11 +2,11 @@
 
 use gabion_tests::Cluster;
 
-use super::{operate, start, two_teams};
+use super::{operate, two_teams};
 
 #[test]
 fn a_team_restores_its_directory_once_it_has_the_history() {
-    let cluster = start(Cluster::plan().masters(1));
+    let cluster = Cluster::plan().masters(1).start();
     let (ann, _) = two_teams(&cluster);
     operate(&cluster, "versions enable /teams");
     ann.may(&cluster, "upload --parents - /teams/a/d/f");

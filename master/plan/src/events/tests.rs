@@ -15,7 +15,12 @@ struct Leader {
 impl Leader {
     fn new() -> Self {
         let mut machine = Machine::new();
-        machine.apply(&Command::SetLevel { level: gabion_state::LEVEL_KNOWN }).0.unwrap();
+        machine
+            .apply(&Command::SetLevel {
+                level: gabion_state::LEVEL_KNOWN,
+            })
+            .0
+            .unwrap();
         let status = Status {
             cluster: ClusterId([0; 16]),
             answered_by: MasterId(1),

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use gabion_protocol::Feature;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::ids::MasterId;
 use gabion_protocol::messages::master::Program;
@@ -14,7 +13,7 @@ use crate::blocking::blocking;
 use crate::handle::RaftHandle;
 use crate::handle::membership::MembershipError;
 use crate::types::MasterNode;
-use gabion_state::{LEVEL_FIRST, read};
+use gabion_state::read;
 
 /// Longest wait for one answer of a master that is to be added.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
@@ -38,7 +37,7 @@ impl RaftHandle {
         loop {
             let view = self.stale_view().await;
             let level = blocking(move || read::level(&view)).await;
-            if matches!(level, Ok(Ok(level)) if level >= Feature::RecycledRaftLog.level()) {
+            if matches!(level, Ok(Ok(level)) if level >= gabion_protocol::hello::LEVEL_MIN) {
                 break;
             }
             tokio::time::sleep(LEVEL_CHECK).await;
@@ -84,13 +83,6 @@ impl RaftHandle {
         join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// Returns the lowest feature level that another member named last, without asking; `None` if none has named one.
-    pub fn lowest_peer_level(&self) -> Option<u32> {
-        let members = self.watched().membership_config.membership().clone();
-        let peers = members.nodes().filter(|(id, _)| **id != self.id());
-        peers.filter_map(|(id, _)| self.0.links.last_level(*id)).min()
-    }
-
     /// Checks that the program of a new member knows `level`, the cluster's feature level: an older one would stop before it
     /// has caught up. Waits for the member if it does not answer yet, and returns what is left of `deadline`.
     ///
@@ -103,9 +95,6 @@ impl RaftHandle {
         level: u32,
         deadline: Duration,
     ) -> Result<Duration, MembershipError> {
-        if level <= LEVEL_FIRST {
-            return Ok(deadline);
-        }
         let began = Instant::now();
         loop {
             match self.0.links.ask_level((id, node), ANSWER_MAX).await {

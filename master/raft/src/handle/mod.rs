@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use gabion_protocol::batcher::Batcher;
-use gabion_protocol::error::{ErrorCode, WireError};
+use gabion_protocol::error::WireError;
 use gabion_status::metrics::Durations;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, Fatal, ForwardReason, ForwardToLeader, LinearizableReadError, RaftError};
@@ -394,10 +394,7 @@ impl RaftHandle {
         let answers = self.ask_voters(&Request::Space, deadline).await.into_iter();
         let voter = |answer: Result<Response, WireError>| match answer {
             Ok(Response::Space(room)) => Voter::Said(room),
-            // An earlier release answers so.
-            Ok(_) => Voter::Unknown,
-            Err(error) if error.code == ErrorCode::Protocol => Voter::Unknown,
-            Err(_) => Voter::Silent,
+            Ok(_) | Err(_) => Voter::Silent,
         };
         let mut all: BTreeMap<u64, Voter> = answers.map(|(id, answer)| (id, voter(answer))).collect();
         if self.voters().contains(&self.id()) {

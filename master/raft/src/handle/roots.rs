@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use gabion_protocol::Feature;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::frame::Kind;
 use gabion_protocol::ids::MasterId;
@@ -33,14 +32,11 @@ impl RaftHandle {
     /// Exchanges reports with master `id`, which need not be a member, and returns its report.
     ///
     /// # Errors
-    /// If the master does not answer in time, or runs a release that knows only one root key.
+    /// If the master does not answer in time.
     pub async fn exchange_roots(&self, id: u64, node: &MasterNode) -> Result<HeldRoots, WireError> {
         let keyring = &self.0.links.local.keyring;
         let exchange = async {
             let connection = self.0.links.connect(id, node, Purpose::Control).await?;
-            if connection.peer().introduction.level < Feature::Roots.level() {
-                return Err(WireError::new(ErrorCode::WrongVersion, "it runs an older release"));
-            }
             let request = Request::Roots(keyring.report());
             let answer = connection.call(Kind::RaftRequest, &request, Bytes::new(), ANSWER_MAX);
             match answer.await? {

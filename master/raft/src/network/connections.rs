@@ -13,7 +13,6 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, Shared};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt as _};
-use gabion_protocol::Feature;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::frame::Kind;
 use gabion_protocol::health::Overview;
@@ -352,10 +351,6 @@ impl PeerConnections {
     /// Returns the program that a peer runs. The caller limits how long this takes.
     pub(crate) async fn ask_program(self: &Arc<Self>, (id, node): (u64, &MasterNode)) -> Result<Program, WireError> {
         let connection = self.connect(id, node, Purpose::Control).await?;
-        let level = connection.peer().introduction.level;
-        if level < Feature::Programs.level() {
-            return Ok(Program::from_level(level));
-        }
         let answer = connection.call(Kind::RaftRequest, &Request::Program, Bytes::new(), Duration::MAX);
         match answer.await? {
             (Response::Program(program), _) => Ok(program),

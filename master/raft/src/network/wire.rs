@@ -123,20 +123,17 @@ pub(crate) enum Request {
     HeartbeatView,
     /// Asks the leader for its overview of the cluster.
     Overview,
-    /// Asks which program the master runs. Known from [`gabion_protocol::Feature::Programs`] on.
+    /// Asks which program the master runs.
     Program,
-    /// Reports the sender's addresses and settings, and asks for those of the receiver. Known from
-    /// [`gabion_protocol::Feature::Settings`] on.
+    /// Reports the sender's addresses and settings, and asks for those of the receiver.
     Profile(Profile),
-    /// Reports the sender's root keys, and asks for those of the receiver. Known from
-    /// [`gabion_protocol::Feature::Roots`] on.
+    /// Reports the sender's root keys, and asks for those of the receiver.
     Roots(HeldRoots),
-    /// Tests the link with a payload, which is ignored. Known from [`gabion_protocol::Feature::Paths`] on.
+    /// Tests the link with a payload, which is ignored.
     Probe,
-    /// Asks what the master sees of the network. Known from [`gabion_protocol::Feature::Paths`] on.
+    /// Asks what the master sees of the network.
     NetworkReport,
-    /// Asks whether the master can open a TCP connection to a server's address. Known from
-    /// [`gabion_protocol::Feature::Paths`] on.
+    /// Asks whether the master can open a TCP connection to a server's address.
     TryAddress(String),
 }
 

@@ -16,9 +16,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use gabion_protocol::Feature;
 use gabion_protocol::error::{Action, ErrorCode, WireError};
-use gabion_protocol::hello::{PeerInfo, cluster_level_for_chunkserver};
+use gabion_protocol::hello::PeerInfo;
 use gabion_protocol::ids::{Epoch, Incarnation, ServerId};
 use gabion_protocol::keys::{FIRST_ROOT, Identity};
 use gabion_protocol::limits::{BATCH_ROWS_MAX, MESSAGE_BYTES_MAX};
@@ -200,7 +199,7 @@ impl Master {
                 Box::pin(repair::results::log(self, server, others, &heartbeat.damaged)).await?;
             }
             let mut orders = self.verify_orders(server).await?;
-            if heartbeat.load.disks_ok > 1 && servers.level >= Feature::DiskBalance.level() {
+            if heartbeat.load.disks_ok > 1 {
                 orders.extend(self.disk_balance_order(server));
             }
             let others = before(
@@ -362,7 +361,7 @@ pub(in crate::server) fn fitting(mut orders: Vec<Order>) -> Vec<Order> {
 /// # Errors
 /// [`ErrorCode::WrongVersion`] if it does not.
 fn check_program(peer: &PeerInfo, level: u32) -> Result<(), WireError> {
-    if cluster_level_for_chunkserver(peer.level) >= level {
+    if peer.level >= level {
         return Ok(());
     }
     let message = format!(

@@ -5,7 +5,7 @@ use gabion_protocol::limits::STORAGE_POLICIES_MAX;
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{StorageAnswer, StorageDirectory, StorageRequest, StorageUsage};
 use gabion_protocol::process::wall_ms;
-use gabion_protocol::{Feature, FsPath, StoragePolicy};
+use gabion_protocol::{FsPath, StoragePolicy};
 
 use crate::server::policies::{POLICIES_PAGE, SURVEY_ROWS, position, tree};
 use crate::server::shared::{Master, read_many};
@@ -17,8 +17,6 @@ use gabion_state::{Command, read};
 impl Master {
     /// Answers an operator's request about storage policies.
     pub(in crate::server) async fn storage_request(&self, request: StorageRequest) -> Result<StorageAnswer, WireError> {
-        self.require_level(Feature::StorageClasses.level(), "cannot use storage policies")
-            .await?;
         match request {
             StorageRequest::Set { path, policy } => self.set_storage_policy(path, policy).await,
             StorageRequest::List { after } => {

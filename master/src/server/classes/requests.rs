@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use gabion_protocol::StorageClass;
 use gabion_protocol::error::WireError;
 use gabion_protocol::ids::{ChunkId, ServerId};
 use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::SMALL_CHUNK_BYTES;
 use gabion_protocol::messages::master::{Op, Response, SizeHint, StorageAnswer, StorageCall};
 use gabion_protocol::process::{monotonic, wall_ms};
-use gabion_protocol::{Feature, StorageClass};
 
 use crate::server::shared::Master;
 use gabion_plan::classes::wishes::{self, EVENTUALLY};
@@ -26,14 +26,6 @@ impl Master {
         self.leading()?;
         let classes = &self.memory.classes;
         Ok(Response::Storage(match call {
-            // Without reports, classes have no effect on the masters' decisions.
-            StorageCall::Report(_) if self.server_rows().await?.level < Feature::StorageClasses.level() => {
-                StorageAnswer::Reported {
-                    is_mixed: false,
-                    has_policies: false,
-                    needs_listing: false,
-                }
-            }
             StorageCall::Report(report) => {
                 self.check_reporter(sender, report.server, report.incarnation).await?;
                 classes.lock().record(*report, monotonic())

@@ -1,7 +1,6 @@
 //! Answers operators' requests about erasure coding. The leader keeps no state for them: a request that covers a whole tree is a
 //! series of requests, each of which continues at a cursor.
 
-use gabion_protocol::Feature;
 use gabion_protocol::erasure::Scheme;
 use gabion_protocol::error::{Action, ErrorCode, WireError};
 use gabion_protocol::ids::Ino;
@@ -31,8 +30,6 @@ impl Master {
     /// # Errors
     /// The reason why the request is refused, or a redirect to the leader.
     pub(in crate::server) async fn erasure_request(&self, request: ErasureRequest) -> Result<ErasureAnswer, WireError> {
-        self.require_level(Feature::Erasure.level(), "cannot use erasure coding")
-            .await?;
         match request {
             ErasureRequest::Set {
                 path,

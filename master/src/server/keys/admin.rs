@@ -1,7 +1,5 @@
 //! Answers operators' requests about keys and the audit trail.
 
-use gabion_protocol::Feature;
-use gabion_protocol::access::history_of;
 use gabion_protocol::error::WireError;
 use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::{LIST_PAGE_MAX, MESSAGE_BYTES_MAX};
@@ -32,8 +30,6 @@ impl Master {
         request: KeyRequest,
     ) -> Result<Response, WireError> {
         let operator = &sender.introduction.identity;
-        self.require_level(Feature::Access.level(), "cannot manage keys")
-            .await?;
         // The answer must include the keys that have only just connected.
         self.record_key_uses().await?;
         match request {
@@ -63,10 +59,6 @@ impl Master {
 
     async fn change_keys(&self, operator: &Identity, change: KeyChange, apply: bool) -> Result<Response, WireError> {
         if let KeyChange::Grant { path, .. } = &change {
-            if history_of(path).is_some() {
-                self.require_level(Feature::TreeRestores.level(), "cannot grant the history of a directory")
-                    .await?;
-            }
             self.recall_path(path).await?;
         }
         let by = operator.holder();
@@ -93,10 +85,8 @@ impl Master {
     /// Returns a page of the audit trail.
     ///
     /// # Errors
-    /// A refusal below [`Feature::Access`], where an empty page would say that nothing has happened; or a redirect to the leader.
+    /// A redirect to the leader.
     pub(in crate::server) async fn audit_page(&self, query: AuditQuery) -> Result<Response, WireError> {
-        self.require_level(Feature::Access.level(), "cannot read the audit trail")
-            .await?;
         let read = move |view: &View| Ok(Response::Audit(audit::page(view, &query, wall_ms(), PAGE_BYTES)?));
         read_many(self.view().await?, read).await
     }

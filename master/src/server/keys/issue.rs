@@ -1,6 +1,5 @@
 //! Issues confined keys, so that a program which hands out directories or signs people in does not need the root key.
 
-use gabion_protocol::Feature;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::keys::{Delegate, Identity, Role, is_key_name, root_retired};
 use gabion_protocol::limits::{KEY_NAME_BYTES_MAX, SIGN_IN_GROUPS_MAX};
@@ -17,8 +16,6 @@ use gabion_state::events::HealthChange;
 impl Master {
     /// Returns the key of the client `name`, after an event has recorded who asked for it.
     pub(super) async fn issue_key(&self, sender: &Peer, name: String) -> Result<Response, WireError> {
-        self.require_level(Feature::KeyIssue.level(), "cannot issue keys")
-            .await?;
         require_tls(sender)?;
         if !is_key_name(&name) {
             return Err(refusal("this is not a valid name for a key"));
@@ -44,8 +41,6 @@ impl Master {
 
     /// Records the groups of a person whom `sender` signs in, and returns that person's key. A person without a grant gets none.
     pub(in crate::server) async fn sign_in(&self, sender: &Peer, request: SignIn) -> Result<Response, WireError> {
-        self.require_level(Feature::SignIn.level(), "cannot sign people in")
-            .await?;
         require_tls(sender)?;
         let (SignIn { person: name, groups }, identity) = (request, &sender.introduction.identity);
         let issuer = identity.holder().id;

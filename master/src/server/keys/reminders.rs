@@ -5,7 +5,6 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
-use gabion_protocol::Feature;
 use gabion_protocol::error::WireError;
 use gabion_protocol::keys::{Identity, Key, Role};
 use gabion_protocol::messages::master::{KeyChange, RecoveryAnswer, Response, RevocationList, RevocationReport};
@@ -41,9 +40,6 @@ impl Master {
     /// A redirect to the leader.
     pub(in crate::server) async fn revocation_report(&self, report: RevocationReport) -> Result<Response, WireError> {
         self.leading()?;
-        if !self.has_seen_level(Feature::Revocations.level()).await? {
-            return Ok(Response::Done);
-        }
         let memory = &self.memory.keys;
         let own = memory.revoked.borrow().list.mac;
         match report {

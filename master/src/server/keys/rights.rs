@@ -1,8 +1,5 @@
 //! Confines a query to its key's rights, and names the sender of a command so that `apply` can do the same.
 
-use std::sync::atomic::Ordering;
-
-use gabion_protocol::Feature;
 use gabion_protocol::error::WireError;
 use gabion_protocol::ids::ServerId;
 use gabion_protocol::keys::Identity;
@@ -15,20 +12,15 @@ use super::revocation::revoked;
 use crate::server::shared::{Master, read_few_with};
 use gabion_raft::store::state_db::View;
 use gabion_state::access::keys::{self, Standing};
-use gabion_state::{ClientRequest, Command, Sender, read};
+use gabion_state::{ClientRequest, Command, Sender};
 
 impl Master {
-    /// Returns the log entry for the command that `asker` has sent, with the `chains` for its new chunks. The sender is logged only
-    /// if the feature level allows.
-    ///
-    /// # Errors
-    /// If this master cannot read its rows.
-    pub(in crate::server) async fn logged_command(
-        &self,
+    /// Returns the log entry for the command that `asker` has sent, with the `chains` for its new chunks.
+    pub(in crate::server) fn logged_command(
         asker: &Identity,
         CommandCall { command, user, fields }: CommandCall,
         chains: Vec<Vec<ServerId>>,
-    ) -> Result<Command, WireError> {
+    ) -> Command {
         let request = ClientRequest {
             request: command.request,
             answered_below: command.answered_below,
@@ -39,29 +31,11 @@ impl Master {
             key: asker.holder(),
             user: user.map(|user| cut(&user, AUDIT_USER_BYTES_MAX).to_owned()),
         };
-        Ok(if fields.level().is_some() {
-            Command::ClientWithFields {
-                sender,
-                request,
-                fields,
-            }
-        } else if self.has_seen_level(Feature::Access.level()).await? {
-            Command::ClientAs { sender, request }
-        } else {
-            Command::Client(request)
-        })
-    }
-
-    /// Returns whether this master's rows have reached the feature level `level`. Once they have, this reads no row.
-    ///
-    /// # Errors
-    /// If this master cannot read its rows.
-    pub(in crate::server) async fn has_seen_level(&self, level: u32) -> Result<bool, WireError> {
-        let seen = &self.memory.levels.seen;
-        if seen.load(Ordering::Relaxed) < level {
-            seen.fetch_max(read::level(&*self.heartbeat_rows().await?)?, Ordering::Relaxed);
+        Command::ClientWithFields {
+            sender,
+            request,
+            fields,
         }
-        Ok(seen.load(Ordering::Relaxed) >= level)
     }
 
     /// Returns `view` confined to the rights that `asker` has in it. Every view that answers a client must pass through here.

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use gabion_protocol::Feature;
 use gabion_protocol::error::WireError;
 use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::BATCH_ROWS_MAX;
@@ -12,7 +11,7 @@ use gabion_protocol::process::{monotonic, wall_ms};
 
 use crate::server::shared::Master;
 use crate::server::workers::worker::{Pace, Round, Worker};
-use gabion_state::{Command, read};
+use gabion_state::Command;
 
 /// How often the leader looks for uses to log. A use that it has not logged is lost if it fails.
 const PERIOD: Duration = Duration::from_secs(5);
@@ -67,15 +66,12 @@ impl Worker for KeyUseLog {
 }
 
 impl Master {
-    /// Logs the uses of keys that are new, or were last logged an hour ago. Does nothing below [`Feature::Access`].
+    /// Logs the uses of keys that are new, or were last logged an hour ago.
     ///
     /// # Errors
     /// A redirect to the leader.
     pub(in crate::server) async fn record_key_uses(&self) -> Result<(), WireError> {
         let due = self.memory.keys.uses.lock().due(monotonic(), wall_ms());
-        if due.is_empty() || read::level(&*self.heartbeat_rows().await?)? < Feature::Access.level() {
-            return Ok(());
-        }
         for batch in due.chunks(BATCH_ROWS_MAX) {
             self.propose(&Command::KeysUsed(batch.to_vec())).await?;
             self.memory.keys.uses.lock().recorded(batch, monotonic());

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use gabion_protocol::Feature;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::hello::PeerInfo;
 use gabion_protocol::ids::{Incarnation, Ino};
@@ -30,8 +29,7 @@ impl Master {
     /// Answers a request of `peer` about its leases.
     ///
     /// # Errors
-    /// [`ErrorCode::LimitExceeded`] if too many mounts hold leases; [`ErrorCode::WrongVersion`] if the feature level is too low; or a
-    /// redirect to the leader.
+    /// [`ErrorCode::LimitExceeded`] if too many mounts hold leases, or a redirect to the leader.
     pub(in crate::server) async fn lease_request(
         &self,
         peer: &PeerInfo,
@@ -120,8 +118,7 @@ impl Master {
             .await?
             .rights()
             .is_some();
-        let applies = is_confined && self.cluster_level().await? >= Feature::SharedTables.level();
-        Ok(applies.then(|| identity.holder()))
+        Ok(is_confined.then(|| identity.holder()))
     }
 
     /// Returns what grants leases to the subscription `id`, if that belongs to `process`.

@@ -1,6 +1,5 @@
 //! Tracks which disks are encrypted. Every server tells every master, so a new leader has the reports already.
 
-use gabion_protocol::Feature;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::health::{Subjects, checks};
 use gabion_protocol::keys::Identity;
@@ -9,8 +8,8 @@ use gabion_protocol::messages::master::{DiskEncryption, EncryptionAnswer, Encryp
 
 use crate::config::EncryptedDisks;
 use crate::server::shared::{Master, read_view};
+use gabion_state::events;
 use gabion_state::key::HealthLog;
-use gabion_state::{events, read};
 
 /// The key under which a master reports the encryption of its disk to the others, beside its settings. Older releases ignore it.
 pub(in crate::server) const PROFILE_KEY: &str = "disk_encryption";
@@ -60,11 +59,8 @@ impl Master {
         if !self.expects_encryption() {
             return Ok(false);
         }
-        let (level, log) = read_view(self.view().await?, |view| {
-            Ok((read::level(view)?, events::health_log(view)?))
-        })
-        .await?;
-        Ok(level >= Feature::DiskEncryption.level() && self.unencrypted_servers(&log).await?.is_empty())
+        let log = read_view(self.view().await?, |view| Ok(events::health_log(view)?)).await?;
+        Ok(self.unencrypted_servers(&log).await?.is_empty())
     }
 
     /// Returns the servers with a disk that should be encrypted, but is not known to be.
@@ -116,10 +112,8 @@ impl Master {
         let servers = self.server_programs().await?;
         let reports = self.memory.servers.encryption.lock();
         for server in servers {
-            let weakest = match (server.program, reports.get(&server.server)) {
-                (Some(program), _) if program.level < Feature::DiskEncryption.level() => Some(DiskEncryption::Unknown),
-                (_, report) => report.and_then(|report| report.disks.iter().map(|(_, value)| *value).min()),
-            };
+            let report = reports.get(&server.server);
+            let weakest = report.and_then(|report| report.disks.iter().map(|(_, value)| *value).min());
             all.push((server.name, weakest));
         }
         Ok(all)

@@ -11,7 +11,7 @@ use gabion_protocol::text::cut;
 use crate::server::shared::{Master, read_many};
 use gabion_state::events::note;
 use gabion_state::events::{self, HealthChange};
-use gabion_state::{Command, Refusal, read};
+use gabion_state::{Command, read};
 
 /// Returns a note about this moment, which `operator` has caused if there is one.
 pub(in crate::server) fn note_event(code: &str, text: &str, operator: Option<&Identity>) -> Event {
@@ -22,8 +22,7 @@ pub(in crate::server) fn note_event(code: &str, text: &str, operator: Option<&Id
 }
 
 impl Master {
-    /// Logs a note about something that is done. If that fails, the event is lost and nothing else is: below the feature
-    /// level of events, or because this master has stopped leading.
+    /// Logs a note about something that is done. If this master has stopped leading, only the event is lost.
     pub(in crate::server) async fn log_note(&self, code: &str, text: &str, operator: Option<&Identity>) {
         let (event, change) = (note_event(code, text, operator), HealthChange::Nothing);
         if let Err(error) = self.propose(&Command::RecordEvent { event, change }).await {
@@ -43,20 +42,14 @@ impl Master {
     /// Answers an operator's request for events.
     ///
     /// # Errors
-    /// A refusal below the feature level of events, where an empty list would say that nothing has happened; or a redirect to
-    /// the leader.
+    /// A redirect to the leader.
     pub(super) async fn list_events(&self, from: EventsFrom, freshness: Freshness) -> Result<Response, WireError> {
-        const CANNOT: &str = "cannot list events";
         if freshness == Freshness::Linearizable {
-            self.require_level(events::LEVEL, CANNOT).await?;
+            self.view().await?;
         }
-        let level = self.read_stale(|view| read::level(view)).await?;
-        let needs = events::LEVEL;
-        match level {
-            // This master has no state yet.
-            0 => Err(self.no_leader()),
-            _ if level < needs => Err(Refusal::Level { needs, level }.to_wire(CANNOT)),
-            _ => self.events(from).await.map(Response::Events),
+        if self.read_stale(|view| read::cluster(view)).await?.is_none() {
+            return Err(self.no_leader());
         }
+        self.events(from).await.map(Response::Events)
     }
 }

@@ -108,7 +108,7 @@ impl Master {
     /// Sets the setting `key` to `value`, or resets it if that is `None`. Without `apply`, the change is only planned.
     ///
     /// # Errors
-    /// If the change is not valid, or the feature level is too low; or a redirect to the leader.
+    /// If the change is not valid; or a redirect to the leader.
     pub(super) async fn change_setting(
         &self,
         operator: &Identity,
@@ -122,8 +122,7 @@ impl Master {
         let cannot = format!("cannot change {}", change.new.key);
         let event = note_event("OPERATOR_CHANGE", &describe(&change, value.is_none()), Some(operator));
         let planned = update.map(|update| (update.value.clone(), settings::command_for(update, event)));
-        if let Some((_, command)) = &planned {
-            self.require_level(command.needs_level(), &cannot).await?;
+        if planned.is_some() {
             self.check_encryption_change(&change.new.key, change.new.value.as_deref())
                 .await?;
         }

@@ -6,7 +6,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use gabion_protocol::Feature;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::health::AccessFacts;
 use gabion_protocol::keys::{Identity, Role};
@@ -63,10 +62,7 @@ impl Master {
     /// Puts the mode in the rows into effect. A master without rows, which is new or about to join, invites its peers to use
     /// TLS until it knows the mode, unless its configuration rules that out.
     pub(in crate::server) async fn load_tls_mode(&self) {
-        let cluster = &self.config.cluster;
-        if self.refresh_settings(self.raft.stale_view().await).await.is_err()
-            && cluster.tls != TlsMode::Off
-            && cluster.level.is_none_or(|level| level >= Feature::Tls.level())
+        if self.refresh_settings(self.raft.stale_view().await).await.is_err() && self.config.cluster.tls != TlsMode::Off
         {
             self.tls.be_cautious();
         }
@@ -78,18 +74,15 @@ impl Master {
     /// A redirect to the leader.
     pub(super) async fn tls_status(&self) -> Result<TlsStatus, WireError> {
         let cluster = self.refresh_settings(self.view().await?).await?;
-        let mut servers = self.server_programs().await?;
-        servers.retain(|server| server.is_too_old(Feature::Tls.level()));
-        servers.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(TlsStatus {
             mode: cluster.tls().mode,
-            old_servers: servers.into_iter().map(|server| server.name).collect(),
+            old_servers: Vec::new(),
             plain_keys: self.plain_keys().await?,
         })
     }
 
     /// Returns the keys that have recently connected without TLS, except revoked ones. Those of chunkservers are left out too,
-    /// because the feature level already guarantees that they can use it.
+    /// because every chunkserver can use it.
     async fn plain_keys(&self) -> Result<Vec<PlainKey>, WireError> {
         self.record_key_uses().await?;
         let mut all = read_many(self.view().await?, |view| Ok(keys::all(view)?)).await?;
@@ -116,7 +109,7 @@ impl Master {
     /// Changes the mode, and returns the status before the change. Without `apply`, the change is only checked.
     ///
     /// # Errors
-    /// If peers are in the way, or the feature level is too low; or a redirect to the leader.
+    /// If peers are in the way; or a redirect to the leader.
     pub(super) async fn set_tls_mode(
         &self,
         operator: &Identity,
@@ -130,8 +123,6 @@ impl Master {
             return Ok(Response::Tls(status));
         }
         let cannot = format!("cannot set the TLS mode to {mode}");
-        check_servers(&cannot, &status)?;
-        self.require_level(Feature::Tls.level(), &cannot).await?;
         if mode == TlsMode::Require && !force {
             check_keys(&cannot, &status)?;
         }
@@ -160,17 +151,6 @@ fn plain_use(key: KeyInfo, now_ms: i64) -> Option<PlainKey> {
     plain
         .filter(|used| used.ago_ms < RECENT_MS)
         .min_by_key(|used| (used.level, used.ago_ms))
-}
-
-/// Refuses a change while a chunkserver cannot use TLS. Such a server exists only while the mode is `off`.
-fn check_servers(cannot: &str, status: &TlsStatus) -> Result<(), WireError> {
-    if status.old_servers.is_empty() || status.mode != TlsMode::Off {
-        return Ok(());
-    }
-    let names = status.old_servers.join(", ");
-    let message = format!("{cannot}: these chunkservers run a release without TLS: {names}");
-    let help = "upgrade or remove them, and then run `gabion admin upgrade finish --apply`";
-    Err(conflict(message, help))
 }
 
 /// Refuses to require TLS while keys might be locked out.

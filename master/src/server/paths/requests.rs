@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use gabion_plan::paths::{BadPath, Host};
-use gabion_protocol::Feature;
 use gabion_protocol::error::WireError;
 use gabion_protocol::keys::Role;
 use gabion_protocol::messages::master::Response;
@@ -99,8 +98,7 @@ impl Master {
         else {
             return;
         };
-        // Older programs would show the marks to their users as unhealthy replicas.
-        if peer.introduction.level < Feature::Paths.level() || self.memory.paths.detours().is_none() {
+        if self.memory.paths.detours().is_none() {
             return;
         }
         let route = self.memory.paths.route(|| client_host(peer));

@@ -68,7 +68,7 @@ impl Master {
         let limit_ms = self.settings().health.backup_age.millis();
         self.read_stale(move |view| {
             // A rolling upgrade waits for good health before each step, so it must not meet a new warning.
-            Ok(read::level(view)? >= gabion_protocol::Feature::SafeDefaults.level()
+            Ok(read::is_upgraded(view)?
                 && (1..read::now(view)?.0).contains(&limit_ms)
                 && !read::is_unused(view)?
                 && key::get(view, &LastBackupKey)?.is_none())

@@ -51,7 +51,7 @@ impl Master {
             }
             Some(wanted) => self.place_chunks(asker, &call, wanted).await?,
         };
-        let command = self.logged_command(asker, call, chains).await?;
+        let command = Self::logged_command(asker, call, chains);
         let outcome = self.propose_after_recalls(&command).await?;
         self.respond(asker, request, outcome).await
     }
@@ -88,7 +88,7 @@ impl Master {
                 true => Err(WireError::new(ErrorCode::Busy, busy)),
                 false => self.admit(asker, request, op).await,
             };
-            let command = self.logged_command(asker, call, Vec::new()).await?;
+            let command = Self::logged_command(asker, call, Vec::new());
             // A command that needs a higher feature level must not keep the others out of the log.
             let admitted = admitted.and(self.check_level(&command).await);
             logged.extend(admitted.is_ok().then_some(command));
@@ -176,7 +176,7 @@ impl Master {
         if let Some(chains) = self.place_now(&wanted).await? {
             return Ok(chains);
         }
-        let bare = self.logged_command(asker, call.clone(), Vec::new()).await?;
+        let bare = Self::logged_command(asker, call.clone(), Vec::new());
         if self.is_answered_without_placement(bare.clone()).await? {
             return Ok(Vec::new());
         }

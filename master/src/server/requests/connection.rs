@@ -208,7 +208,7 @@ async fn handle(
 /// Refuses a request that `peer` may not send, or that this master must not answer.
 async fn admit(master: &Arc<Master>, peer: &PeerInfo, call: &Call) -> Result<(), WireError> {
     master.check_not_revoked(&peer.identity)?;
-    master.check_root(&peer.identity).await?;
+    master.keys.ring.check_not_retired(&peer.identity)?;
     roles::check(&peer.identity, call)?;
     master.check_not_behind(call)?;
     master.check_not_suspended(peer, call).await

@@ -84,6 +84,6 @@ impl Master {
         self.check_space(command.request, &command.op).await?;
         let (user, fields) = (None, CommandFields::default());
         let call = CommandCall { command, user, fields };
-        self.logged_command(&order.writer, call, Vec::new()).await
+        Ok(Self::logged_command(&order.writer, call, Vec::new()))
     }
 }

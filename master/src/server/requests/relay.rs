@@ -7,7 +7,6 @@ use std::net::SocketAddr;
 use std::pin::pin;
 use std::time::Duration;
 
-use gabion_protocol::Feature;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::keys::Role;
 use gabion_protocol::net::RelayRequest;
@@ -24,10 +23,7 @@ const CONNECT_TIME: Duration = Duration::from_millis(1500);
 
 /// Relays a connection until it ends, the leader changes or this master stops.
 pub(super) async fn serve(master: &Master, request: RelayRequest) {
-    let is_supported = master.has_seen_level(Feature::Paths.level()).await.unwrap_or(false);
-    let leader = master
-        .recent_leader()
-        .filter(|(id, _)| is_supported && *id != master.id.0);
+    let leader = master.recent_leader().filter(|(id, _)| *id != master.id.0);
     let Some((leader, node)) = leader else {
         let message = format!("m{} has no leader to relay the connection to", master.id);
         return request.refuse(WireError::new(ErrorCode::NoLeader, message)).await;

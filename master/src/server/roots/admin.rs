@@ -2,7 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use gabion_protocol::Feature;
 use gabion_protocol::error::{Action, ErrorCode, WireError};
 use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::{MasterRoots, Response, RootRequest, RootStatus};
@@ -28,8 +27,6 @@ impl Master {
         operator: &Identity,
         request: RootRequest,
     ) -> Result<Response, WireError> {
-        self.require_level(Feature::Roots.level(), "cannot rotate the root key")
-            .await?;
         let RootRequest::Retire { force, apply } = request else {
             return self.root_status().await.map(Response::Roots);
         };
@@ -83,7 +80,7 @@ impl Master {
     /// # Errors
     /// [`ErrorCode::WrongKey`], or a redirect to the leader.
     pub(in crate::server) async fn check_new_master(&self, id: u64, node: &MasterNode) -> Result<(), WireError> {
-        if !self.keys.ring.has_later_root() || self.cluster_level().await? < Feature::Roots.level() {
+        if !self.keys.ring.has_later_root() {
             return Ok(());
         }
         let Ok(held) = self.raft.exchange_roots(id, node).await else {

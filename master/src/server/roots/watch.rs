@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use gabion_protocol::Feature;
 use gabion_protocol::error::WireError;
-use gabion_protocol::keys::{FIRST_ROOT, Identity};
+use gabion_protocol::keys::FIRST_ROOT;
 
 use super::plan::{Users, is_better_leader};
 use crate::server::shared::{Master, read_many};
 use crate::server::workers::worker::{Pace, Round, Worker};
-use gabion_state::{LEVEL_FIRST, roots};
+use gabion_state::roots;
 
 /// How often a master reads its rows, and how often it reports to the other masters.
 const PERIOD: Duration = Duration::from_millis(500);
@@ -37,7 +36,7 @@ impl Worker for RootReports {
     async fn round(&mut self, master: &Master, round: &mut Round) -> Result<(), WireError> {
         if !master.keys.ring.has_later_root() {
             round.finish();
-        } else if master.has_seen_level(Feature::Roots.level()).await? {
+        } else {
             master.raft.survey_roots().await;
         }
         Ok(())
@@ -57,26 +56,6 @@ impl Master {
             self.keys.ring.learn(oldest).await?;
         }
         Ok(())
-    }
-
-    /// Refuses a key whose root key is retired, or is too new for the cluster's feature level.
-    ///
-    /// # Errors
-    /// [`gabion_protocol::ErrorCode::WrongKey`]; or as [`Self::require_level`].
-    pub(in crate::server) async fn check_root(&self, identity: &Identity) -> Result<(), WireError> {
-        self.keys.ring.check_not_retired(identity)?;
-        let root = identity.name_and_root().1;
-        if root == FIRST_ROOT || self.has_seen_level(Feature::Roots.level()).await? {
-            return Ok(());
-        }
-        // A new master does not know the level yet, and has nothing to serve but its own status.
-        if !self.has_seen_level(LEVEL_FIRST).await? {
-            return Ok(());
-        }
-        // The rows of a follower may be behind.
-        self.leading()?;
-        let cannot = format!("cannot accept a key that was issued from root key {root}");
-        Box::pin(self.require_level(Feature::Roots.level(), &cannot)).await
     }
 
     /// A leader can neither admit the users of a root key that it lacks, nor sign tokens for them. This happens to a master that

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use gabion_protocol::Feature;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::keys::{Identity, is_key_name, split_delegate};
 use gabion_protocol::messages::master::{KeyLimit, ShareAnswer, ShareRequest, TOP_DEPTH_MAX, Top};
@@ -55,7 +54,6 @@ impl Master {
             return Err(WireError::new(ErrorCode::InvalidArgument, message));
         }
         let cannot = format!("cannot limit key {name}");
-        self.require_level(Feature::Shares.level(), &cannot).await?;
         let settings = self.refresh_settings(self.view().await?).await?.set;
         let all = limits::stored(&settings.values);
         let old = all.get(name).copied().unwrap_or(KeyLimit::NONE);

@@ -109,6 +109,7 @@ impl Cluster {
                 memory: Default::default(),
                 members: members.clone(),
                 given: Default::default(),
+                begins_at_previous_level: false,
             };
             config.timing.suspect = Span(SECOND * 3600);
             config.timing.lost = Span(SECOND * 3600);

@@ -1,9 +1,7 @@
-//! The cluster's feature level: new clusters rise, others when an operator says so and every master knows the next one.
-
-use std::time::Duration;
+//! The cluster's feature level: a new cluster has the highest. An upgraded one rises when an operator says so, and every server knows it.
 
 use gabion_protocol::error::{Action, ErrorCode, WireError};
-use gabion_protocol::hello::{LEVEL_CHUNKSERVERS, PeerInfo};
+use gabion_protocol::hello::{LEVEL_MIN, PeerInfo};
 use gabion_protocol::ids::{Incarnation, MasterId};
 use gabion_protocol::keys::Role;
 use gabion_protocol::messages::master::*;
@@ -14,13 +12,13 @@ use crate::server::{Running, start};
 use gabion_raft::store::memory::{Memory, MemoryLimits};
 use gabion_raft::store::states::States;
 use gabion_state::key::{Key, Level, LevelKey, TrashTermsKey, Value as _};
-use gabion_state::{LEVEL_FIRST, LEVEL_KNOWN, read};
+use gabion_state::{LEVEL_KNOWN, read};
 
-/// A cluster that stays at the first level until it is told to rise.
+/// A cluster that stays at the previous level until it is told to rise.
 fn low(masters: u64) -> Cluster {
     let mut cluster = Cluster::of(masters);
     for config in &mut cluster.configs {
-        config.cluster.level = Some(LEVEL_FIRST);
+        config.begins_at_previous_level = true;
     }
     cluster
 }
@@ -61,19 +59,6 @@ fn set_row<K: Key>(cluster: &Cluster, key: &K, value: Option<K::Value>) {
     rows.flush().unwrap();
 }
 
-/// The leader's last log index once nothing is being logged.
-async fn quiet_log(master: &Running) -> u64 {
-    let mut last = 0;
-    loop {
-        let now = master.raft().metrics().last_log;
-        if now == last {
-            return now;
-        }
-        last = now;
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
-}
-
 #[gabion_simulated_kernel::test]
 async fn a_new_cluster_has_all_features_and_keeps_them() {
     let cluster = Cluster::of(3);
@@ -90,33 +75,26 @@ async fn a_new_cluster_has_all_features_and_keeps_them() {
 }
 
 #[gabion_simulated_kernel::test]
-async fn a_new_cluster_waits_for_older_masters_and_one_that_is_used_for_an_operator() {
-    for is_used in [false, true] {
-        let cluster = Cluster::of(3);
-        // To each master, the others run an older program.
-        let pretend = |master: &Running, level| (1..=3).for_each(|id| master.raft().pretend_level(id, level));
-        let mut masters = Vec::new();
-        for config in &cluster.configs {
-            masters.push(start(config).await.unwrap());
-            pretend(&masters[masters.len() - 1], LEVEL_FIRST);
+async fn an_older_directory_is_raised_to_the_previous_level_before_it_is_served() {
+    let cluster = Cluster::of(1);
+    let masters = cluster.start().await;
+    cluster.client().await.run(mkdir("/a")).await.unwrap();
+    stop(masters).await;
+    set_row(&cluster, &LevelKey, Some(Level { level: 2 }));
+
+    let master = start(&cluster.configs[0]).await.unwrap();
+    let began = std::time::Instant::now();
+    let level = loop {
+        // Without a pause, so that it comes between the election and the rise.
+        if let Ok(level) = master.master.cluster_level().await {
+            break level;
         }
-        let (mut client, mut operator) = (cluster.client().await, cluster.peer(Role::Operator, "root"));
-        wait_level(&mut operator, LEVEL_FIRST).await;
-        // Several times as long as the leader needs to look again.
-        tokio::time::sleep(SECOND / 2).await;
-        assert_eq!(upgrade_status(&mut operator).await.level, LEVEL_FIRST);
-        if is_used {
-            client.run(mkdir("/a")).await.unwrap();
-        }
-        masters.iter().for_each(|master| pretend(master, LEVEL_KNOWN));
-        if is_used {
-            tokio::time::sleep(SECOND / 2).await;
-            assert_eq!(upgrade_status(&mut operator).await.level, LEVEL_FIRST);
-            finish(&mut operator, LEVEL_KNOWN).await.unwrap();
-        }
-        wait_level(&mut operator, LEVEL_KNOWN).await;
-        stop(masters).await;
-    }
+        assert!(began.elapsed() < HANG_TIMEOUT, "the cluster does not serve");
+        tokio::task::yield_now().await;
+    };
+    assert_eq!(level, LEVEL_MIN);
+    cluster.client().await.run(mkdir("/a/b")).await.unwrap();
+    stop([master]).await;
 }
 
 /// A gateway that is started together with its cluster is such a client.
@@ -128,7 +106,7 @@ async fn the_first_client_finds_all_features() {
     cluster.client().await;
     stop(masters).await;
     set_row(&cluster, &TrashTermsKey, None);
-    cluster.configs[0].cluster.level = None;
+    cluster.configs[0].begins_at_previous_level = false;
 
     let master = start(&cluster.configs[0]).await.unwrap();
     let began = std::time::Instant::now();
@@ -145,42 +123,17 @@ async fn the_first_client_finds_all_features() {
 }
 
 #[gabion_simulated_kernel::test]
-async fn a_command_waits_for_a_new_cluster_that_only_misses_a_master() {
-    let mut cluster = low(3);
-    let masters = cluster.start().await;
-    let mut client = cluster.operator().await;
-    stop(masters).await;
-    let mut masters = Vec::new();
-    for config in &mut cluster.configs[..2] {
-        config.cluster.level = None;
-        let master = start(config).await.unwrap();
-        master.levels().pretend(LEVEL_KNOWN);
-        masters.push(master);
-    }
-    let command = client.command(mkdir("/a"));
-    // This finds the leader.
-    upgrade_status(&mut client.peer).await;
-    let early = client.peer.once(&command).await.unwrap_err();
-    assert_ne!(early.action, Action::GiveUp, "{}", early.report());
-    cluster.configs[2].cluster.level = None;
-    masters.push(start(&cluster.configs[2]).await.unwrap());
-    wait_level(&mut client.peer, LEVEL_KNOWN).await;
-    client.peer.ask(&command).await.unwrap();
-    stop(masters).await;
-}
-
-#[gabion_simulated_kernel::test]
 async fn the_level_rises_only_when_every_master_answers_and_knows_it() {
     let cluster = low(3);
     let mut masters: Vec<_> = cluster.start().await.into_iter().map(Some).collect();
     let mut operator = cluster.peer(Role::Operator, "root");
-    wait_level(&mut operator, LEVEL_FIRST).await;
+    wait_level(&mut operator, LEVEL_MIN).await;
     let leads = wait_for_leader(&masters).await;
     let (old, silent) = ((leads + 1) % 3, (leads + 2) % 3);
     let id = |at: usize| cluster.configs[at].id;
     let raft = masters[leads].as_ref().unwrap().raft().clone();
     status_with_silent(&mut operator, &[]).await;
-    raft.pretend_level(id(old), LEVEL_FIRST);
+    raft.pretend_level(id(old), LEVEL_MIN);
     masters[silent].take().unwrap().abort().await;
 
     let status = status_with_silent(&mut operator, &[id(silent)]).await;
@@ -215,7 +168,7 @@ async fn the_level_rises_only_when_every_master_answers_and_knows_it() {
     // No master knows this one. If it were logged, all would stop.
     let refused = finish(&mut operator, LEVEL_KNOWN + 1).await.unwrap_err();
     assert_eq!(refused.code, ErrorCode::Conflict, "{}", refused.report());
-    assert_eq!(upgrade_status(&mut operator).await.level, LEVEL_FIRST);
+    assert_eq!(upgrade_status(&mut operator).await.level, LEVEL_MIN);
 
     let polling = Polling::until("every master answers");
     // The leader's connection to it may be the one that has just broken.
@@ -223,7 +176,7 @@ async fn the_level_rises_only_when_every_master_answers_and_knows_it() {
         assert_eq!(error.code, ErrorCode::Conflict, "{}", error.report());
         polling.pause().await;
     }
-    for level in [LEVEL_KNOWN, LEVEL_FIRST] {
+    for level in [LEVEL_KNOWN, LEVEL_MIN] {
         assert_eq!(finish(&mut operator, level).await.unwrap(), Response::Done);
         assert_eq!(upgrade_status(&mut operator).await.level, LEVEL_KNOWN);
     }
@@ -231,16 +184,13 @@ async fn the_level_rises_only_when_every_master_answers_and_knows_it() {
 }
 
 #[gabion_simulated_kernel::test]
-async fn nothing_above_the_level_is_logged_and_the_same_command_runs_when_it_has_risen() {
-    let mut cluster = low(1);
-    // So that nothing is logged but what is asked for.
-    cluster.configs[0].timing.tick = gabion_protocol::config::Span::from_millis(10_000);
+async fn a_new_command_is_refused_until_the_upgrade_is_finished() {
+    let cluster = low(1);
     let masters = cluster.start().await;
     let (mut client, mut operator) = (cluster.client().await, cluster.peer(Role::Operator, "root"));
     client.run(mkdir("/a")).await.unwrap();
-    masters[0].levels().pretend(LEVEL_KNOWN);
-    let before = quiet_log(&masters[0]).await;
-    let command = client.command(mkdir("/b"));
+    let (path, change) = (path("/a"), AttributeChange::Implicit);
+    let command = client.command(Op::ChangeAttributes { path, change });
     let refused = client.peer.ask(&command).await.unwrap_err();
     assert_eq!(
         (refused.code, refused.action),
@@ -251,26 +201,8 @@ async fn nothing_above_the_level_is_logged_and_the_same_command_runs_when_it_has
         "{}",
         refused.report()
     );
-    assert_eq!(quiet_log(&masters[0]).await, before);
     assert_eq!(finish(&mut operator, LEVEL_KNOWN).await.unwrap(), Response::Done);
-    let Response::Entry(made) = client.peer.ask(&command).await.unwrap() else {
-        panic!("no entry");
-    };
-    assert_eq!(made.name, "b");
-    stop(masters).await;
-}
-
-#[gabion_simulated_kernel::test]
-async fn a_long_tick_is_shortened_at_the_level_that_has_locks() {
-    let mut cluster = low(1);
-    cluster.configs[0].timing.tick = gabion_protocol::config::Span::from_millis(2000);
-    let masters = cluster.start().await;
-    cluster.client().await.run(mkdir("/a")).await.unwrap();
-    let (master, mut operator) = (&masters[0].master, cluster.peer(Role::Operator, "root"));
-    assert_eq!(master.tick_period().await, Duration::from_secs(2));
-    assert_eq!(finish(&mut operator, LEVEL_KNOWN).await.unwrap(), Response::Done);
-    assert_eq!(master.cluster_level().await.unwrap(), LEVEL_KNOWN);
-    assert_eq!(master.tick_period().await, Duration::from_secs(1));
+    client.peer.ask(&command).await.unwrap();
     stop(masters).await;
 }
 
@@ -282,7 +214,7 @@ async fn an_older_master_is_not_added_to_a_cluster_that_has_risen() {
     let mut started = Vec::new();
     for config in &joining {
         started.push(start(config).await.unwrap());
-        masters[0].raft().pretend_level(config.id, LEVEL_FIRST);
+        masters[0].raft().pretend_level(config.id, LEVEL_MIN);
     }
     let add = |at: usize| {
         Request::Admin(Admin::AddMaster {
@@ -296,7 +228,7 @@ async fn an_older_master_is_not_added_to_a_cluster_that_has_risen() {
     assert_eq!(
         operator.ask(&add(0)).await.unwrap(),
         Response::Done,
-        "both know the first level"
+        "both know the previous level"
     );
     masters[0].raft().pretend_level(2, LEVEL_KNOWN);
     assert_eq!(finish(&mut operator, LEVEL_KNOWN).await.unwrap(), Response::Done);
@@ -356,11 +288,7 @@ async fn chunkservers_hold_the_level_back_and_old_ones_are_refused_once_it_has_r
     cluster.client().await.run(mkdir("/a")).await.unwrap();
     let mut old = FakeServer::register(&cluster, "old").await;
     let mut silent = FakeServer::register(&cluster, "silent").await;
-    let old_process = process_of(&old, LEVEL_FIRST);
-    master.heartbeat(&old_process, old.beat.clone()).await.unwrap();
-
-    // The levels of the first two releases concern only the masters.
-    finish(&mut operator, LEVEL_CHUNKSERVERS - 1).await.unwrap();
+    let old_process = process_of(&old, LEVEL_MIN);
     master.heartbeat(&old_process, old.beat.clone()).await.unwrap();
 
     let refused = finish(&mut operator, LEVEL_KNOWN).await.unwrap_err();
@@ -395,70 +323,5 @@ async fn chunkservers_hold_the_level_back_and_old_ones_are_refused_once_it_has_r
         );
     }
     old.beat().await.unwrap();
-    stop(masters).await;
-}
-
-#[gabion_simulated_kernel::test]
-async fn a_new_cluster_rises_as_far_as_its_oldest_master_allows() {
-    let mut cluster = low(3);
-    let masters = cluster.start().await;
-    cluster.client().await;
-    stop(masters).await;
-    let pretend = |master: &Running, level| (1..=3).for_each(|id| master.raft().pretend_level(id, level));
-    let mut masters = Vec::new();
-    for config in &mut cluster.configs {
-        config.cluster.level = None;
-        masters.push(start(config).await.unwrap());
-        pretend(&masters[masters.len() - 1], LEVEL_KNOWN - 1);
-    }
-    let mut operator = cluster.peer(Role::Operator, "root");
-    wait_level(&mut operator, LEVEL_KNOWN - 1).await;
-    masters.iter().for_each(|master| pretend(master, LEVEL_KNOWN));
-    wait_level(&mut operator, LEVEL_KNOWN).await;
-    stop(masters).await;
-}
-
-#[gabion_simulated_kernel::test]
-async fn a_new_cluster_does_not_rise_past_a_chunkserver_that_it_has_not_heard_from() {
-    let mut cluster = low(1);
-    let masters = cluster.start().await;
-    let mut server = FakeServer::register(&cluster, "c1").await;
-    stop(masters).await;
-    cluster.configs[0].cluster.level = None;
-    let masters = cluster.start().await;
-    let mut operator = cluster.peer(Role::Operator, "root");
-    let refused = finish(&mut operator, LEVEL_KNOWN).await.unwrap_err();
-    assert!(refused.message.ends_with(": c1"), "{}", refused.report());
-    server.beat().await.unwrap();
-    wait_level(&mut operator, LEVEL_KNOWN).await;
-    stop(masters).await;
-}
-
-#[gabion_simulated_kernel::test]
-async fn a_new_cluster_that_misses_a_master_does_not_stay_open() {
-    let mut cluster = low(3);
-    let masters = cluster.start().await;
-    let mut client = cluster.client().await;
-    stop(masters).await;
-    for config in &mut cluster.configs {
-        (config.cluster.level, config.cluster.default_access) = (None, DefaultAccess::None);
-    }
-    let mut masters = Vec::new();
-    for config in &cluster.configs[..2] {
-        masters.push(start(config).await.unwrap());
-    }
-    let early = tokio::time::timeout(Duration::from_secs(10), client.run(mkdir("/a"))).await;
-    assert!(early.is_err(), "the first change did not wait: {early:?}");
-
-    masters.push(start(&cluster.configs[2]).await.unwrap());
-    let mut operator = cluster.peer(Role::Operator, "root");
-    wait_level(&mut operator, LEVEL_KNOWN).await;
-    let list = Request::Admin(Admin::Keys(KeyRequest::List { after: None }));
-    let polling = Polling::until("the cluster is closed");
-    while !matches!(operator.ask(&list).await, Ok(Response::KeyList(keys)) if keys.default == DefaultAccess::None) {
-        polling.pause().await;
-    }
-    let refused = client.run(mkdir("/b")).await.unwrap_err();
-    assert_eq!(refused.code, ErrorCode::WrongRole);
     stop(masters).await;
 }

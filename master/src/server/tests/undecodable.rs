@@ -5,9 +5,9 @@ use gabion_protocol::error::ErrorCode;
 
 use super::fake::*;
 use crate::server::start;
+use gabion_raft::StartError;
 use gabion_raft::restart::{Locked, Survivor};
 use gabion_raft::store::memory::{Memory, MemoryLimits};
-use gabion_raft::StartError;
 use gabion_state::rows::RowsError;
 
 #[gabion_simulated_kernel::test]

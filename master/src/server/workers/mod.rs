@@ -44,7 +44,7 @@ use self::runner::run;
 use super::chunkservers::peer_heartbeats;
 use super::operators::settings;
 use super::shared::Master;
-use super::{classes, keys, leases, levels, locks, paths, recovery, roots};
+use super::{classes, keys, leases, locks, paths, recovery, roots};
 
 /// Returns the workers that run on every master. Each needs a task of its own.
 pub(super) fn of_every_master(master: &Arc<Master>) -> Vec<BoxFuture<'static, ()>> {
@@ -80,7 +80,6 @@ fn of_leader(master: &Arc<Master>, term: u64) -> Vec<BoxFuture<'static, ()>> {
         run(master, snapshots::Pruner::default()),
         run(master, addresses::AddressRecorder::default()),
         run(master, health::clocks::ClockProbes),
-        run(master, levels::NewClusterLevel::default()),
         run(master, keys::uses::KeyUseLog),
         run(master, locks::eviction::SilenceClock::new(term)),
         run(master, locks::eviction::Evictor { term }),

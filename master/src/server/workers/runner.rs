@@ -52,7 +52,7 @@ impl Runner<'_> {
         let is_woken = match self.pace {
             Pace::Every(period) => self.next_period(period).await,
             Pace::EveryTick => {
-                let period = self.master.tick_period().await;
+                let period = self.master.tick_period();
                 self.next_period(period).await
             }
             Pace::Scanning { rest, interval } => loop {

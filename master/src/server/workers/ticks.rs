@@ -14,7 +14,7 @@ use super::worker::{Pace, Round, Worker};
 use crate::first_commands;
 use crate::server::shared::Master;
 use gabion_state::reply::Outcome;
-use gabion_state::{Command, LEVEL_FIRST, read};
+use gabion_state::{Command, read};
 
 /// A tick advances state time by at most this many periods: a longer gap is a pause of this process.
 const TICKS_MAX: u32 = 3;
@@ -48,7 +48,7 @@ impl Worker for Ticker {
             self.has_begun = true;
         }
         master.raft.finish_change().await;
-        let period = master.tick_period().await;
+        let period = master.tick_period();
         let now = monotonic();
         let advance = now.saturating_sub(self.last).min(period * TICKS_MAX);
         // A tick that fails may still be applied, and the same time must not pass twice. The next tick gets the fraction of a
@@ -62,29 +62,20 @@ impl Worker for Ticker {
     }
 }
 
-/// Logs the first commands of a cluster, unless they have been logged. Then logs the event that this master leads.
+/// Logs the first commands of a cluster, unless they have been logged, and raises the level of an old one. Then logs the event that
+/// this master leads.
 async fn begin(master: &Master, term: u64) -> Result<(), WireError> {
-    let view = master.view().await?;
-    let run = async |command: Command| master.propose_in_term(term, &command).await;
-    if read::cluster(&view)?.is_none() {
-        let level = master.level_to_begin_with().await?;
-        run(first_commands::bootstrap(
-            &master.config,
-            master.keys.cluster,
-            wall_ms(),
-        ))
-        .await?;
-        tracing::info!(cluster = %master.keys.cluster, "initialised the cluster metadata");
-        if level > LEVEL_FIRST {
-            run(Command::SetLevel { level }).await?;
-        }
+    // `Master::view` would refuse the rows until their level is raised.
+    let view = master.raft.linearizable_view().await;
+    let view = view.map_err(|error| master.propose_error("cannot read the metadata", error))?;
+    let (config, cluster) = (&master.config, master.keys.cluster);
+    for command in first_commands::missing(config, cluster, &view, wall_ms())? {
+        master.propose_in_term(term, &command).await?;
     }
+    // Clients learn the level from this master's memory.
+    master.cluster_level().await?;
     if read::trash_terms(&view)?.is_none() {
-        master.rise_before_first_use().await?;
-        let settings = first_commands::initial_settings(&master.config, &master.view().await?, wall_ms())?;
-        for command in settings {
-            run(command).await?;
-        }
+        tracing::info!(%cluster, "initialised the cluster metadata");
         master.refresh_settings(master.view().await?).await?;
     }
     let elected = format!("m{} was elected leader in term {term}", master.id);

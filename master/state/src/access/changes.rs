@@ -9,11 +9,11 @@ use gabion_protocol::limits::{GRANT_PATH_BYTES_MAX, GRANTS_MAX, KEYS_PER_CHANGE_
 use gabion_protocol::messages::master::KeyChange;
 
 use super::keys;
-use crate::migrate::levels::{Added, predates};
 use crate::cluster::events::{self, HealthChange};
 use crate::commands::reply::{MirrorRefusal, Outcome, Refusal};
 use crate::key::{self, AccessPolicyKey, KeyRestriction, KeyRestrictionKey, KeyUsesKey, SuspensionKey};
 use crate::locks::holders;
+use crate::migrate::levels::{Added, predates};
 use crate::mirrors::takeover::standing;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most};

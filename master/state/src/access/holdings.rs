@@ -4,9 +4,9 @@
 use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::{KEY_SESSIONS_MAX, KEY_UPLOADS_MAX};
 
-use crate::migrate::levels::Added;
 use crate::commands::refusal::{Refusal, SharedTable};
 use crate::key::{Charge, ChargeKey, Held, Holdings, HoldingsKey};
+use crate::migrate::levels::Added;
 use crate::rows::RowsError;
 use crate::tx::{ApplyError, Tx};
 

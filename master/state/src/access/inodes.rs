@@ -12,12 +12,12 @@ use gabion_protocol::path::FsPath;
 
 use super::paths::Need;
 use super::{keys, past};
-use crate::migrate::levels::Added;
 use crate::commands::reply::Refusal;
 use crate::key::{
     self, Attributes, FormerPath, FormerPathKey, InodeKey, Parent, SessionOwner, SessionOwnerKey, TrashKey,
 };
 use crate::lookup;
+use crate::migrate::levels::Added;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx};
 

@@ -11,11 +11,11 @@ use gabion_protocol::limits::SNAPSHOTS_MAX;
 use gabion_protocol::messages::master::mirrors::MIRRORS_MAX;
 
 use super::inodes;
-use crate::migrate::levels::Added;
 use crate::commands::refusal::{Refusal, SharedTable};
 use crate::history::pins;
 use crate::key::{self, FileCopyKey, Key as _, MirrorKey, SessionOwnerKey, SnapshotKey, TreeCopyKey};
 use crate::lookup;
+use crate::migrate::levels::Added;
 
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx};

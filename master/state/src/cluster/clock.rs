@@ -4,11 +4,11 @@ use gabion_protocol::ids::StateTime;
 
 use super::deadlines::TICK_ROWS_MAX;
 use super::{conditions, sessions};
-use crate::migrate::levels::Added;
 use crate::commands::reply::Outcome;
 use crate::files::upload_end;
 use crate::history::prune;
 use crate::key::ClockKey;
+use crate::migrate::levels::Added;
 use crate::namespace::{reclaim, removed_directories, unlinked};
 use crate::recovery::restored;
 use crate::replication::{chunks, inventory};

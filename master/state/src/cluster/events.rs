@@ -15,12 +15,12 @@ use gabion_protocol::limits::{EVENT_KEEP_MS, EVENTS_MAX, EVENTS_PAGE, FINDING_DE
 use gabion_protocol::text::cut;
 use serde::{Deserialize, Serialize};
 
-use crate::migrate::levels::Added;
 use crate::commands::reply::Outcome;
 use crate::key::{
     self, EventCount, EventCountKey, EventKey, HealthLog, HealthLogKey, Key as _, Mute, OpenFinding, StoredEvent,
     UsageHistory, UsageHistoryKey,
 };
+use crate::migrate::levels::Added;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most, if_allowed};
 

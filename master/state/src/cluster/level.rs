@@ -20,8 +20,12 @@ impl Command {
     /// Returns whether the previous release does not know the command, so that it may be logged only after the upgrade is finished.
     #[must_use]
     pub fn needs_upgrade(&self) -> bool {
-        let has_new_field = matches!(self, Self::ClientWithFields { fields, .. } if fields.level() == Some(LEVEL_KNOWN));
-        has_new_field || self.client_request().is_some_and(|request| rules(&request.op).needs_upgrade)
+        let has_new_field =
+            matches!(self, Self::ClientWithFields { fields, .. } if fields.level() == Some(LEVEL_KNOWN));
+        has_new_field
+            || self
+                .client_request()
+                .is_some_and(|request| rules(&request.op).needs_upgrade)
     }
 }
 

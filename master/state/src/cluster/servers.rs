@@ -7,10 +7,10 @@ use gabion_protocol::messages::master::{Damage as Found, Registration};
 use gabion_protocol::text;
 
 use super::{conditions, roots};
-use crate::migrate::levels::Added;
 use crate::access::keys::{self, Standing};
 use crate::commands::reply::{Outcome, Refusal};
 use crate::key::{ChunkKey, Damage, DamageKey, Named, Server, ServerKey, ServerNameKey};
+use crate::migrate::levels::Added;
 use crate::recovery::restored;
 use crate::replication::{chunks, inventory};
 use crate::rows::RowsError;

@@ -8,8 +8,8 @@ use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::mirrors::{MirrorAction, RoundAction};
 use gabion_protocol::messages::master::{
     AdminStateChange, AttributeChange, Change, ClientCommand as CommandIn, CopyFiles, Edit, EditAction, FileChange,
-    HolderCommand, LinkChange, Logged, QuotaChange, SizeHint, SnapshotChange, SpliceAt, Stage, TreeCopy,
-    VersionAction, WriteBack,
+    HolderCommand, LinkChange, Logged, QuotaChange, SizeHint, SnapshotChange, SpliceAt, Stage, TreeCopy, VersionAction,
+    WriteBack,
 };
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};

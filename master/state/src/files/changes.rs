@@ -18,11 +18,11 @@ use gabion_protocol::messages::master::{Change, FileChange, FileTime, Seal, Shar
 
 use super::uploads::{self, Owner};
 use super::{compaction, holes, write_leases};
-use crate::migrate::levels::Added;
 use crate::access::inodes;
 use crate::commands::reply::{Outcome, Refusal};
 use crate::key::{self, Body, ChunkKey, Content, Extent, ExtentKey, InodeKey, Key as _, Phase};
 use crate::lookup;
+use crate::migrate::levels::Added;
 use crate::namespace::{arrival, names, totals};
 use crate::recovery::restored;
 use crate::replication::{chunks, replicas};

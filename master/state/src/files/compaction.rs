@@ -22,7 +22,6 @@ use gabion_protocol::ids::{ChunkId, Ino, ServerId, StateTime};
 use gabion_protocol::limits::{CHUNK_BYTES_MAX, COMPACTION_INPUTS_MAX, COMPACTIONS_MAX};
 use gabion_protocol::messages::master::Seal;
 
-use crate::migrate::levels::Added;
 use crate::assertions::deduct;
 use crate::commands::reply::{Outcome, Refusal};
 use crate::history::SnapshotScope;
@@ -31,6 +30,7 @@ use crate::key::{
     InodeKey, InputExtent, Key as _, Revision,
 };
 use crate::lookup;
+use crate::migrate::levels::Added;
 use crate::namespace::names;
 use crate::replication::chunks;
 use crate::rows::{Rows, RowsError};

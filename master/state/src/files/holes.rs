@@ -6,9 +6,9 @@ use gabion_protocol::limits;
 use gabion_protocol::messages::master::Seal;
 
 use super::uploads::{self, Owner};
-use crate::migrate::levels::Added;
 use crate::commands::reply::{Outcome, Refusal};
 use crate::key::Content;
+use crate::migrate::levels::Added;
 use crate::tx::{ApplyError, Tx, at_most};
 
 /// Records that a file has `gained` more bytes in holes and `lost` fewer.

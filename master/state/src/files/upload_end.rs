@@ -5,11 +5,11 @@ use gabion_protocol::messages::master::Seal;
 
 use super::uploads::{Owner, record};
 use super::{compaction, file_copies, resumable, upload_targets};
-use crate::migrate::levels::Added;
 use crate::access::holdings;
 use crate::cluster::deadlines;
 use crate::commands::reply::{Outcome, Refusal};
 use crate::key::{Body, Content, Held, Inode, InodeKey, KeyOnly, Upload, UploadLeaseKey, UploadTargetKey};
+use crate::migrate::levels::Added;
 use crate::namespace::targets::{Place, prepare_new};
 use crate::namespace::{names, quotas, tree_copies, unlinked};
 use crate::replication::chunks;

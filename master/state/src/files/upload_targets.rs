@@ -12,11 +12,11 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::UploadOptions;
 use gabion_protocol::path::FsPath;
 
-use crate::migrate::levels::Added;
 use crate::access::paths::{self, Need};
 use crate::commands::reply::Refusal;
 use crate::key::{Upload, UploadTarget, UploadTargetKey};
 use crate::lookup;
+use crate::migrate::levels::Added;
 use crate::namespace::names;
 use crate::namespace::symlinks;
 use crate::namespace::targets::Place;

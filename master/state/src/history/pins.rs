@@ -12,12 +12,12 @@ use gabion_protocol::messages::master::mirrors::MIRRORS_MAX;
 
 use super::prune;
 use super::scope::{SnapshotScope, inode_of};
-use crate::migrate::levels::Added;
 use crate::commands::refusal::{Refusal, SnapshotRefusal};
 use crate::key::{
     self, DirectoryPinsKey, InodeKey, Key as _, Kind, PinSummary, Revision, SnapshotRef, SnapshotRefs, SnapshotRefsKey,
     TotalKey, Value as _,
 };
+use crate::migrate::levels::Added;
 use crate::namespace::subdirectories;
 use crate::rows::{Batch, Rows, RowsError, changes_of_kind};
 use crate::tx::{ApplyError, Tx};

@@ -5,10 +5,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::scope::SnapshotScope;
-use crate::migrate::levels::Added;
 use crate::cluster::deadlines::TICK_ROWS_MAX;
 use crate::commands::reply::Outcome;
 use crate::key::{self, HistoryKey, Key as _, OldValue, PruneRequest, PruneRequestKey, Pruning, PruningKey};
+use crate::migrate::levels::Added;
 use crate::replication::chunks;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most};

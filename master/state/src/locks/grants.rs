@@ -11,11 +11,11 @@ use gabion_protocol::locks::{LockRange, LockTarget};
 use gabion_protocol::messages::master::GrantChange;
 
 use super::holders;
-use crate::migrate::levels::{Added, predates};
 use crate::access::inodes;
 use crate::access::keys::{self, Standing};
 use crate::commands::refusal::{Refusal, SharedTable};
 use crate::key::{self, HolderGrantKey, Key as _, KeyOnly, LockGrant, LockGrantKey, LockHolderKey};
+use crate::migrate::levels::{Added, predates};
 use crate::rows::{Confined, Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most};
 
@@ -87,10 +87,7 @@ pub(crate) fn plan(rows: &dyn Rows, key: &Identity, change: &GrantChange) -> Res
 fn require_room(rows: &dyn Rows, key: &Identity, grants: u64) -> Result<(), ApplyError> {
     at_most(grants as usize + 1, HOLDER_GRANTS_MAX)?;
     let is_due = grants > 0 && grants.is_multiple_of(HOLDER_GRANTS_STEP);
-    if is_due
-        && !predates(rows, Added::SharedTables)?
-        && matches!(keys::standing(rows, key)?, Standing::Confined(_))
-    {
+    if is_due && !predates(rows, Added::SharedTables)? && matches!(keys::standing(rows, key)?, Standing::Confined(_)) {
         let all = holders::page(rows, None, usize::MAX)?;
         let own = all.iter().filter(|(_, holder)| holder.key == *key);
         let (table, held) = (SharedTable::LockedFiles, own.map(|(_, holder)| holder.grants).sum());

@@ -8,7 +8,6 @@ use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::{HOLDER_DESCRIPTION_BYTES_MAX, HOLDERS_MAX};
 use gabion_protocol::messages::master::{HOLDER_SEQUENCE_FIRST, HolderCommand};
 
-use crate::migrate::levels::Added;
 use crate::access::room;
 use crate::commands::client_command::{ClientCommand, ClientRequest};
 use crate::commands::refusal::SharedTable;
@@ -17,6 +16,7 @@ use crate::key::{
     self, BacklogKey, HolderGrantKey, Key as _, LockGrantKey, LockHolder, LockHolderKey, SessionHolder,
     SessionHolderKey, WriteBackState,
 };
+use crate::migrate::levels::Added;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most};
 use crate::write_back::delegations;

@@ -167,9 +167,7 @@ impl Tree {
     }
 
     fn private_directory(&self, tx: &Tx<'_>) -> Result<Option<Ino>, ApplyError> {
-        let found = tx.is_upgraded()
-            .then(|| tx.get(&self.private_entry()))
-            .transpose()?;
+        let found = tx.is_upgraded().then(|| tx.get(&self.private_entry())).transpose()?;
         Ok(found.flatten().filter(|found| found.directory).map(|found| found.ino))
     }
 

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::mirrors::{MIRRORS_MAX, MirrorRole};
 
-use crate::migrate::levels::Added;
 use crate::commands::reply::{MirrorRefusal, Refusal};
 use crate::history::{self, inode_of};
 use crate::key::{
@@ -13,6 +12,7 @@ use crate::key::{
     Revision, SnapshotKey, TakeoverKey,
 };
 use crate::lookup;
+use crate::migrate::levels::Added;
 use crate::rows::{Rows, RowsError, changes_of_kind};
 use crate::tx::{ApplyError, Tx};
 

@@ -6,11 +6,11 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::mirrors::KEPT_PREFIX;
 use gabion_protocol::path::FsPath;
 
-use crate::migrate::levels::Added;
 use crate::cluster::events;
 use crate::commands::reply::Refusal;
 use crate::key::{DentryKey, InodeKey};
 use crate::lookup;
+use crate::migrate::levels::Added;
 use crate::namespace::entries;
 use crate::rows::RowsError;
 use crate::tx::{ApplyError, Tx};

@@ -44,7 +44,5 @@ mod sharing;
 mod spans;
 pub mod takeover;
 
-
-
 /// A command begins no further step after it has changed this many rows **[format]**, because other commands wait meanwhile.
 const ROWS_MAX: usize = 2000;

@@ -6,8 +6,8 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::path::FsPath;
 
 use super::guard;
-use crate::migrate::levels::Added;
 use crate::key::{Attributes, AttributesKey, Dentry, DentryKey, Inode, InodeKey, Parent, TotalKey};
+use crate::migrate::levels::Added;
 use crate::namespace::entries;
 use crate::rows::RowsError;
 use crate::tx::Tx;

@@ -7,8 +7,8 @@
 use gabion_protocol::messages::master::mirrors::{MirrorEnd, MirrorSnapshot, RoundKind};
 
 use super::{ends, guard};
-use crate::migrate::levels::Added;
 use crate::key::TotalKey;
+use crate::migrate::levels::Added;
 use crate::namespace::quotas;
 use crate::tx::{ApplyError, Tx};
 
@@ -23,9 +23,7 @@ fn bytes(snapshot: &MirrorSnapshot) -> u64 {
 /// Refuses a command for `end` that exceeds a quota.
 pub(crate) fn check(tx: &Tx<'_>, end: MirrorEnd) -> Result<(), ApplyError> {
     let row = tx.get(&ends::row_key(end))?;
-    let state = row
-        .map(|row| row.state)
-        .filter(|_| !tx.predates(Added::MirrorRecovery));
+    let state = row.map(|row| row.state).filter(|_| !tx.predates(Added::MirrorRecovery));
     let Some((state, round)) = state.as_ref().and_then(|state| Some((state, state.round.as_ref()?))) else {
         return quotas::check(tx);
     };

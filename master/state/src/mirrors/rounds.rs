@@ -257,10 +257,7 @@ fn revert(
             let is_new = history::get(tx.base(), &InodeKey(file), Some(tree.start.revision))?.is_none();
             cursor.offset = sharing::share(tx, original, (file, is_new), offset.unwrap_or(0), tree.wall_ms)?;
         }
-        if let Some(content) = wanted
-            .file()
-            .filter(|_| cursor.offset.is_none() && tx.is_upgraded())
-        {
+        if let Some(content) = wanted.file().filter(|_| cursor.offset.is_none() && tx.is_upgraded()) {
             pending::set_replicas(tx, work, &tree.start, (file, content.replicas))?;
         }
     }

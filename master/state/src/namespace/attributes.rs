@@ -10,11 +10,11 @@ use gabion_protocol::permissions::SETGID;
 
 use super::symlinks::{self, FinalSymlink};
 use super::{arrival, names, permissions, revisions};
-use crate::migrate::levels::Added;
 use crate::access::paths::Need;
 use crate::commands::reply::{Outcome, Refusal};
 use crate::hooks::AttributeEdit;
 use crate::key::{Attributes, AttributesKey, InodeKey};
+use crate::migrate::levels::Added;
 use crate::tx::{ApplyError, Tx};
 
 /// Changes the attributes of what a path leads to. Symlinks are followed.
@@ -113,7 +113,12 @@ fn inherit_group(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, attributes: &mut Attr
 }
 
 /// Makes one change of `attributes`, or refuses it.
-fn apply(attributes: &mut Attributes, path: &FsPath, change: &AttributeChange, allows_hidden: bool) -> Result<(), ApplyError> {
+fn apply(
+    attributes: &mut Attributes,
+    path: &FsPath,
+    change: &AttributeChange,
+    allows_hidden: bool,
+) -> Result<(), ApplyError> {
     match change {
         AttributeChange::Owner { owner, group } => {
             for (slot, name) in [(&mut attributes.owner, owner), (&mut attributes.group, group)] {
@@ -145,9 +150,7 @@ fn apply(attributes: &mut Attributes, path: &FsPath, change: &AttributeChange, a
         | AttributeChange::Create { name, value }
         | AttributeChange::Replace { name, value } => {
             let hidden = name.strip_prefix(HIDDEN_PREFIX);
-            let chosen = hidden
-                .filter(|_| allows_hidden)
-                .unwrap_or(name);
+            let chosen = hidden.filter(|_| allows_hidden).unwrap_or(name);
             if chosen.is_empty() || name.len() > limits::NAME_BYTES_MAX || chosen.contains('\0') {
                 return Err(Refusal::AttributeName.into());
             }

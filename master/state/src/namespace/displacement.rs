@@ -8,8 +8,8 @@ use gabion_protocol::messages::master::mirrors::Displacement;
 use gabion_protocol::path::FsPath;
 
 use super::names;
-use crate::migrate::levels::Added;
 use crate::lookup;
+use crate::migrate::levels::Added;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{Tx, if_allowed};
 

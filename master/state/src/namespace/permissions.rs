@@ -9,10 +9,10 @@ use gabion_protocol::permissions::{
     WINDOWS_ACL, decide,
 };
 
-use crate::migrate::levels::Added;
 use crate::commands::reply::Refusal;
 use crate::history;
 use crate::key::{Attributes, AttributesKey, Body, Inode, InodeKey, Revision};
+use crate::migrate::levels::Added;
 use crate::rows::RowsError;
 use crate::tx::{ApplyError, Tx};
 

@@ -21,7 +21,6 @@ use gabion_protocol::path::FsPath;
 
 use super::symlinks::{self, FinalSymlink};
 use super::{names, totals};
-use crate::migrate::levels::Added;
 use crate::access::inodes;
 use crate::access::paths::{self, Need};
 use crate::commands::reply::{Outcome, Refusal};
@@ -31,6 +30,7 @@ use crate::key::{
     ReservationKey, Total, TotalKey, Upload, Value,
 };
 use crate::lookup;
+use crate::migrate::levels::Added;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, if_allowed};
 use crate::versions::slot::Slot;

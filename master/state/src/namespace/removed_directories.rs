@@ -10,11 +10,11 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::path::FsPath;
 
-use crate::migrate::levels::Added;
 use crate::key::{
     self, AttributesKey, DirectoryExpiryKey, Inode, Key as _, KeyOnly, NextDirectoryExpiry, NextDirectoryExpiryKey,
     RemovedDirectory, RemovedDirectoryKey, Revision, TrashPathKey, TrashTermsKey,
 };
+use crate::migrate::levels::Added;
 use crate::rows::{Rows, RowsError};
 use crate::tx::Tx;
 

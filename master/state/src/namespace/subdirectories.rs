@@ -2,8 +2,8 @@
 
 use gabion_protocol::ids::Ino;
 
-use crate::migrate::levels::{Added, predates};
 use crate::key::{self, DentryKey, Key as _};
+use crate::migrate::levels::{Added, predates};
 use crate::rows::{Rows, RowsError};
 
 /// Returns `top` and the directories below it in the order of their numbers. Only those are listed for which `may_lead_further` is

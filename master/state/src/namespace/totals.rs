@@ -10,9 +10,9 @@ use gabion_protocol::limits::{DEPTH_MAX, LINKED_TOTALS_MAX, PATH_BYTES_MAX};
 use gabion_protocol::messages::master::FileTime;
 use gabion_protocol::path::FsPath;
 
-use crate::migrate::levels::Added;
 use crate::commands::reply::Refusal;
 use crate::key::{self, Body, Inode, InodeKey, Key, Parent, Total, TotalKey, TrashKey, TrashTotalKey, Value as _};
+use crate::migrate::levels::Added;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx};
 

@@ -24,7 +24,6 @@ pub(crate) use super::trash_rows::{path_key, terms, total};
 use super::trashed_trees::Found;
 use super::unlinked;
 use super::{entries, names, trashed_trees};
-use crate::migrate::levels::{Added, predates};
 use crate::access::paths::{self, Need};
 use crate::access::{audit, protection};
 use crate::assertions::deduct;
@@ -33,6 +32,7 @@ use crate::key::{
     self, ClockKey, DentryKey, Inode, InodeKey, Key as _, KeyOnly, ReclaimKey, TrashKey, TrashPathKey, TrashRecord,
     TrashTerms, TrashTermsKey,
 };
+use crate::migrate::levels::{Added, predates};
 use crate::posix::hard_links;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most, if_allowed};
@@ -121,9 +121,7 @@ fn stays_open(tx: &Tx<'_>, ino: Ino, inode: &Inode) -> Result<bool, RowsError> {
     let can_be_copied = inode
         .file()
         .is_some_and(|file| file.extents <= limits::COPY_EXTENTS_MAX as u64);
-    Ok(!tx.predates(Added::AtomicCalls)
-        && can_be_copied
-        && unlinked::is_kept_open(tx.rows(), ino, tx.now())?)
+    Ok(!tx.predates(Added::AtomicCalls) && can_be_copied && unlinked::is_kept_open(tx.rows(), ino, tx.now())?)
 }
 
 /// Returns the inode that was last removed from a path.

@@ -27,7 +27,6 @@ use gabion_protocol::limits::{DEPTH_MAX, KEEP_OPEN_MS, READ_GRACE_MS};
 use gabion_protocol::path::FsPath;
 
 use super::totals::Weight;
-use crate::migrate::levels::Added;
 use crate::access::inodes;
 use crate::cluster::deadlines;
 use crate::cluster::deadlines::TICK_ROWS_MAX;
@@ -38,6 +37,7 @@ use crate::key::{
     UnlinkedKey,
 };
 use crate::lookup;
+use crate::migrate::levels::Added;
 use crate::replication::chunks;
 use crate::rows::{Rows, RowsError};
 use crate::tx::Tx;
@@ -118,10 +118,7 @@ pub(crate) fn take_unnamed(tx: &mut Tx<'_>, ino: Ino) -> Result<bool, RowsError>
 
 /// Deletes the index row of a file from [`keep_unnamed`], and returns whether there was one.
 fn remove_unnamed_row(tx: &mut Tx<'_>, ino: Ino) -> Result<bool, RowsError> {
-    match tx
-        .get(&KeptOpenKey(ino))?
-        .filter(|_| !tx.predates(Added::Posix))
-    {
+    match tx.get(&KeptOpenKey(ino))?.filter(|_| !tx.predates(Added::Posix)) {
         Some(KeptOpen { until: deadline, .. }) => tx.remove(&UnlinkedKey { deadline, ino }),
         None => Ok(false),
     }

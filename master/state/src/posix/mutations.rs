@@ -11,10 +11,10 @@ use gabion_protocol::messages::master::{
 };
 use gabion_protocol::permissions::ACL_ATTRIBUTES;
 
-use crate::migrate::levels::Added;
 use crate::access::inodes;
 use crate::commands::reply::{Outcome, Refusal};
 use crate::key::InodeKey;
+use crate::migrate::levels::Added;
 use crate::namespace::edits::{self, Applied};
 use crate::namespace::{names, quotas};
 use crate::read::metadata;
@@ -119,9 +119,7 @@ fn set_times(tx: &mut Tx<'_>, ino: Ino, times: MutationTimes) -> Result<(), Appl
 
 fn answer(tx: &Tx<'_>, edit: &Edit, applied: &Applied) -> Result<Mutated, RowsError> {
     // The reply is stored, so it must be the same on all masters. A stamp of entries would not be.
-    let acls = ACL_ATTRIBUTES
-        .into_iter()
-        .filter(|_| !tx.predates(Added::Permissions));
+    let acls = ACL_ATTRIBUTES.into_iter().filter(|_| !tx.predates(Added::Permissions));
     let filter = AttributeFilter::computed(&[Computed::HoleBytes, Computed::Posix], acls);
     let other = match &edit.action {
         EditAction::Rename { from_base, from, .. } => Some((*from_base, from)),

@@ -13,11 +13,11 @@ use gabion_protocol::permissions::is_shown_by_mounts;
 
 use super::handles::own_name;
 use super::{Place, ReadError, absolute, children, inode, snapshot_list};
-use crate::migrate::levels::{Added, predates};
 use crate::access::inodes;
 use crate::key::{
     self, AttributesKey, Delegation, DelegationKey, DentryKey, Inode, InodeKey, Key as _, Parent, Total, TotalKey,
 };
+use crate::migrate::levels::{Added, predates};
 use crate::namespace::snapshots::{self, ResolvedEntry};
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::namespace::{arrival, revisions};

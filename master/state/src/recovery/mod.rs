@@ -22,7 +22,6 @@ pub use adoption::is_adoptable;
 pub use missing::missing_files;
 pub(crate) use missing::{is_readable, path_below};
 
-use crate::migrate::levels::Added;
 use super::cluster::events;
 use super::commands::reply::{Outcome, Refusal};
 use super::key::{
@@ -34,6 +33,7 @@ use super::locks::holders;
 use super::replication::{chunks, repair};
 use super::rows::RowsError;
 use super::tx::{ApplyError, Tx};
+use crate::migrate::levels::Added;
 
 /// A step of a backup or a restore **[format]**.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

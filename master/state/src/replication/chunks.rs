@@ -7,7 +7,6 @@ use gabion_protocol::ids::{ChunkId, Generation, Ino, ReplicaNumber, ServerId, St
 use gabion_protocol::messages::master::Seal;
 
 use super::moves;
-use crate::migrate::levels::Added;
 use crate::assertions;
 use crate::cluster::deadlines;
 use crate::commands::reply::{GrantedChunk, Refusal};
@@ -16,6 +15,7 @@ use crate::key::{
     Excess, GarbageKey, InodeKey, Key, KeyOnly, Phase, Replica, ReplicaEntry, ReplicaKey, ReplicaState, ReplicationKey,
     ServerKey, SurplusKey, Value, Wanting,
 };
+use crate::migrate::levels::Added;
 use crate::rows::{RowKey, Rows, RowsError};
 use crate::tx::{ApplyError, Tx};
 

@@ -27,11 +27,11 @@ use gabion_protocol::limits::BATCH_ROWS_MAX;
 
 use super::chunk_lookup;
 use super::chunks::{self, min_replicas};
-use crate::migrate::levels::Added;
 use crate::cluster::conditions;
 use crate::commands::reply::{Outcome, Refusal};
 use crate::erasure::stripes;
 use crate::key::{self, Chunk, ChunkKey, Key as _, Phase, Replica, ReplicaState, ReplicationKey, ServerKey};
+use crate::migrate::levels::Added;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most};
 

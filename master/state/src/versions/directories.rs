@@ -8,8 +8,8 @@ use gabion_protocol::limits::{ATTRIBUTES_BYTES_MAX, BATCH_ROWS_MAX};
 use gabion_protocol::path::FsPath;
 
 use super::slot::Slot;
-use crate::migrate::levels::Added;
 use crate::key::{self, Attributes, AttributesKey, DentryKey, Inode, InodeKey, Key as _};
+use crate::migrate::levels::Added;
 use crate::namespace::entries;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx};

@@ -9,9 +9,9 @@ use gabion_protocol::messages::master::{AttributeChange, VersionChange};
 
 use super::retention;
 use super::slot::Slot;
-use crate::migrate::levels::Added;
 use crate::commands::reply::VersionRefusal;
 use crate::key::{self, Attributes, DentryKey, InodeKey, Key as _};
+use crate::migrate::levels::Added;
 use crate::tx::{ApplyError, Tx};
 
 /// The attribute that makes a directory a folder.

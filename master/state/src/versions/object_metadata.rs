@@ -9,9 +9,9 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::AttributeChange;
 
 use super::{folders, rules};
-use crate::migrate::levels::Added;
 use crate::commands::reply::VersionRefusal;
 use crate::key::{self, Attributes, AttributesKey, InodeKey};
+use crate::migrate::levels::Added;
 use crate::rows::RowsError;
 use crate::tx::{ApplyError, Tx};
 

@@ -7,10 +7,10 @@ use gabion_protocol::messages::master::{
 use gabion_protocol::path::FsPath;
 
 use super::index;
-use crate::migrate::levels::{Added, predates};
 use crate::commands::reply::{Refusal, VersionRefusal};
 use crate::key::{self, Dentry, DentryKey, Inode, InodeKey, Key as _, Parent, Version};
 use crate::lookup;
+use crate::migrate::levels::{Added, predates};
 use crate::rows::{Rows, RowsError};
 use crate::tx::ApplyError;
 

@@ -13,11 +13,11 @@ use gabion_protocol::messages::master::{Edit, EditAction, MetadataRead, Query, S
 
 use super::backlogs;
 use super::footprint::Footprint;
-use crate::migrate::levels::Added;
 use crate::commands::client_command::{ClientCommand, ClientRequest};
 use crate::commands::reply::{Outcome, Refusal};
 use crate::history::{inode_of, pins};
 use crate::key::{self, Delegation, DelegationKey, InodeKey, Kind, SessionHolderKey};
+use crate::migrate::levels::Added;
 use crate::mirrors::guard;
 use crate::rows::{Rows, RowsError, changes_of_kind};
 use crate::tx::{ApplyError, Tx};

@@ -19,12 +19,7 @@ const SHARED: LockRange = LockRange::whole(false);
 
 fn machine() -> Machine {
     let mut machine = Machine::new();
-    machine
-        .apply(&Command::SetLevel {
-            level: 3,
-        })
-        .0
-        .unwrap();
+    machine.apply(&Command::SetLevel { level: 3 }).0.unwrap();
     machine
 }
 

@@ -64,7 +64,9 @@ pub(super) fn master_config(master: Host) -> gabion_master::config::Config {
         },
     ];
     let overrides = overrides(master, basic, shape().master_settings);
-    gabion_master::config::Config::load(None, &overrides).expect("the master's settings are valid")
+    let mut config = gabion_master::config::Config::load(None, &overrides).expect("the master's settings are valid");
+    config.begins_at_previous_level = shape().begins_at_previous_level;
+    config
 }
 
 pub(super) fn chunkserver_config(server: Host) -> gabion_chunkserver::config::Config {

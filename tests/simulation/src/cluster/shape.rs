@@ -26,6 +26,8 @@ pub(crate) struct Shape {
     pub(crate) ssd_every: usize,
     /// With zero, the chunkservers name no rack.
     pub(crate) racks: u64,
+    /// Whether the cluster begins at the feature level of the previous release.
+    pub(crate) begins_at_previous_level: bool,
     /// Settings in the form of `--set`. A later one overrides an earlier one.
     pub(crate) master_settings: Vec<String>,
     pub(crate) chunkserver_settings: Vec<String>,
@@ -41,6 +43,7 @@ impl Default for Shape {
             disk_mib: 400,
             ssd_every: 0,
             racks: 0,
+            begins_at_previous_level: false,
             master_settings: owned(MASTER_SETTINGS),
             chunkserver_settings: owned(CHUNKSERVER_SETTINGS),
         }

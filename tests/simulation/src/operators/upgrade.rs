@@ -14,7 +14,7 @@ static IS_PENDING: AtomicBool = AtomicBool::new(false);
 
 /// Makes a cluster of this `shape` begin at the previous level.
 pub(crate) fn prepare(shape: &mut Shape) {
-    shape.master_settings.push(format!("cluster.level={}", LEVEL_KNOWN - 1));
+    shape.begins_at_previous_level = true;
     IS_PENDING.store(true, Ordering::Relaxed);
 }
 

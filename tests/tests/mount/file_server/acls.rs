@@ -96,18 +96,3 @@ fn dropping_an_acl_gives_nobody_access() {
         .run()
         .ok();
 }
-
-#[test]
-fn acls_wait_for_the_upgrade() {
-    if !has_servers() {
-        return;
-    }
-    let cluster = Cluster::plan()
-        .masters(1)
-        .master_tables("[cluster]\nlevel = 4\n")
-        .start();
-    let mount = Mount::start(&cluster, &[]);
-    let script = "gabion upload -r --preserve $L/tree /up 2> $L/said || true; grep 'cannot preserve the ACL of /up/plain/private' $L/said
-        [ $(stat -c %a up/plain/private) = 600 ]; fails 'not supported' setfacl -m u:eve:r up/plain/f";
-    on_machine(&mount, "", &format!("{TREE}{script}")).run().ok();
-}

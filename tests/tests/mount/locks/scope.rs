@@ -1,7 +1,7 @@
 //! Locks apply across machines, unless a mount or the cluster's setting says otherwise.
 
+use gabion_tests::Cluster;
 use gabion_tests::mount::Mount;
-use gabion_tests::{Cluster, DEADLINE, until};
 
 use super::{admin, program_with};
 
@@ -37,23 +37,4 @@ fn a_new_cluster_shares_locks_unless_the_mount_or_the_setting_says_otherwise() {
     cluster.await_no_finding("LOCKS_LOCAL");
     admin(&cluster, "config reset cluster.locks --apply").ok();
     assert!(locks_are_shared(&cluster, &[]));
-}
-
-#[test]
-fn an_upgraded_cluster_shares_locks_without_a_setting() {
-    needs!();
-    let cluster = Cluster::plan()
-        .masters(1)
-        .plain()
-        .master_tables("[cluster]\nlevel = 2\n")
-        .start();
-    assert!(!locks_are_shared(&cluster, &[]));
-    admin(&cluster, "upgrade finish --apply").ok();
-    assert!(locks_are_shared(&cluster, &[]));
-    until("health points out older mounts", DEADLINE, || {
-        admin(&cluster, "health").text().contains("LOCKS_LOCAL").then_some(())
-    });
-    admin(&cluster, "health --wait 2m").ok();
-    admin(&cluster, "config set cluster.locks cluster --apply").ok();
-    cluster.await_no_finding("LOCKS_LOCAL");
 }

@@ -1,40 +1,9 @@
-//! What the command line, S3, released mounts and clusters at feature level 2 make of it.
+//! What the command line, S3 and released mounts make of it.
 
 use gabion_tests::Cluster;
 use gabion_tests::mount::Mount;
-use gabion_tests::released::{FBA1805, finish_upgrade};
+use gabion_tests::released::FBA1805;
 use gabion_tests::s3::Gateway;
-
-#[test]
-fn a_mount_gains_the_features_when_the_upgrade_is_finished() {
-    needs!();
-    let cluster = Cluster::plan()
-        .masters(1)
-        .plain()
-        .master_tables("[cluster]\nlevel = 2\n")
-        .start();
-    let mount = Mount::start(&cluster, &[]);
-    let mut program = mount.program();
-    program.run("mkdir('d'); f = open('f', O_CREAT | O_RDWR); write(f, b'x'); utime(f, ns=(1, 2_999_999))");
-    program.run("import ctypes; libc = ctypes.CDLL(None, use_errno=True)");
-    let times = "stat('f').st_atime_ns, stat('f').st_mtime_ns, stat('.').st_nlink";
-    assert_eq!(program.run(times), "(2000000, 2000000, 1)");
-    let calls = [
-        ("link('f', 'g')", "EPERM"),
-        ("mkfifo('p')", "EPERM"),
-        ("open('.', O_TMPFILE | O_RDWR)", "ENOTSUP"),
-    ];
-    calls.iter().for_each(|(call, errno)| program.fails(call, errno));
-    let exchange = "libc.renameat2(-100, b'copy', -100, b'd', 2) and errno.errorcode[ctypes.get_errno()]";
-    mount.run(r"cp f copy; cmp f copy; touch $'\xff'");
-    assert_eq!(program.run(exchange), "EINVAL");
-
-    finish_upgrade(&cluster);
-    calls.iter().for_each(|(call, _)| drop(program.run(call)));
-    assert_eq!(program.run(exchange), "0");
-    program.run("write(f, b'y'); utime(f, ns=(1, 2_999_999)); close(f)");
-    assert_eq!(program.run(times), "(1, 2999999, 3)");
-}
 
 #[test]
 fn s3_and_the_command_line_treat_each_name_as_a_file() {

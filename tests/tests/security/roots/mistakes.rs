@@ -7,11 +7,11 @@ use super::{
     CONFLICT, NEW, OLD, assert_content, configure, create_next_root, give_new_key, give_roots, master_tool, status,
     try_to_retire, upload,
 };
-use crate::security::{DENIED, User, operate, start};
+use crate::security::{DENIED, User, operate};
 
 #[test]
 fn a_retirement_is_refused_until_every_step_is_done() {
-    let mut cluster = start(Cluster::plan());
+    let mut cluster = Cluster::plan().start();
     let nothing = try_to_retire(&cluster).ok();
     assert!(nothing.stderr.contains("nothing to change"), "{nothing}");
     let [ann, bob] = ["ann", "bob"].map(|name| User::new(&cluster, "client", name));
@@ -95,35 +95,4 @@ fn unsuitable_key_files_are_named() {
     as_client.args(["list", "/"]).run().fails(DENIED, &[NEW, "root"]);
     let over_itself = master_tool(&cluster, &format!("keys next --root {NEW} --out {NEW}"));
     over_itself.run().fails(CONFLICT, &["never overwritten"]);
-}
-
-#[test]
-fn new_keys_wait_for_feature_level_3() {
-    let mut cluster = Cluster::plan().plain().master_tables("[cluster]\nlevel = 2").start();
-    create_next_root(&cluster);
-    let ann = User::new(&cluster, "client", "ann");
-    let unknown = ann.tool(&cluster, "list /").run();
-    unknown.fails(DENIED, &["root key 2, which this master does not have"]);
-    for master in cluster.masters() {
-        give_roots(&mut cluster, &master, &[NEW, OLD]);
-    }
-    ann.tool(&cluster, "list /")
-        .run()
-        .fails(1, &["root key 2", "feature level 3"]);
-    try_to_retire(&cluster).fails(1, &["feature level 3"]);
-    upload(&cluster, "/file", b"text");
-    cluster.stop("c1");
-    std::fs::rename(cluster.path().join("c1.key"), cluster.path().join("c1.old")).unwrap();
-    cluster.issue("chunkserver", "c1", "c1.key");
-    cluster.start("c1");
-    let (is_success, log) = cluster.wait_ended("c1", DEADLINE);
-    assert!(!is_success && log.contains("root key 2"), "{log}");
-    std::fs::rename(cluster.path().join("c1.old"), cluster.path().join("c1.key")).unwrap();
-    cluster.start("c1");
-    cluster.wait_ready();
-
-    finish_upgrade(&cluster);
-    assert_eq!(ann.may(&cluster, "cat /file"), "text");
-    assert_content(&cluster, "/file", b"text");
-    cluster.assert_masters_agree();
 }

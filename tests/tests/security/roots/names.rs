@@ -4,11 +4,11 @@ use gabion_tests::command::Tool;
 use gabion_tests::{Cluster, MIB, content, scaled};
 
 use super::{assert_content, master_tool, prepare_retirement, try_to_retire, upload};
-use crate::security::{DENIED, User, operate, start, trail};
+use crate::security::{DENIED, User, operate, trail};
 
 #[test]
 fn the_root_key_is_replaced_twice_and_names_keep_their_rights() {
-    let mut cluster = start(Cluster::plan().masters(scaled(1, 3)));
+    let mut cluster = Cluster::plan().masters(scaled(1, 3)).start();
     let bytes = content::bytes(1, 2 * MIB);
     upload(&cluster, "/file", &bytes);
     operate(&cluster, "mkdir /a");

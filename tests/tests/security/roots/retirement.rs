@@ -17,7 +17,7 @@ use gabion_tests::{Cluster, DEADLINE, MIB, content, until};
 use super::{
     NEW, OLD, assert_content, configure, master_tool, prepare_retirement, restart, status, try_to_retire, upload,
 };
-use crate::security::{DENIED, code, operate, start};
+use crate::security::{DENIED, code, operate};
 
 fn root(cluster: &Cluster, file: &str) -> RootKey {
     RootKey::load(&cluster.path().join(file)).unwrap()
@@ -129,7 +129,7 @@ fn is_signature_accepted(cluster: &Cluster, file: &str) -> bool {
 
 #[test]
 fn every_port_closes_and_refuses_connections_with_old_keys() {
-    let mut cluster = start(Cluster::plan());
+    let mut cluster = Cluster::plan().start();
     prepare_retirement(&mut cluster);
     let (masters, chunkservers) = (cluster.masters(), cluster.chunkservers());
     let mut ways = Vec::from_iter(masters.iter().flat_map(|name| old_ways_to_master(&cluster, name)));
@@ -192,7 +192,7 @@ fn every_port_closes_and_refuses_connections_with_old_keys() {
 
 #[test]
 fn a_backup_from_before_the_rotation_does_not_bring_back_the_old_root_key() {
-    let mut cluster = start(Cluster::plan().masters(1));
+    let mut cluster = Cluster::plan().masters(1).start();
     let bytes = content::bytes(1, MIB);
     upload(&cluster, "/file", &bytes);
     let [before, after] = ["before", "after"].map(|name| cluster.scratch(name));
@@ -255,7 +255,7 @@ fn a_backup_from_before_the_rotation_does_not_bring_back_the_old_root_key() {
 
 #[test]
 fn an_earlier_backup_heeds_the_retirement_in_a_later_one() {
-    let mut cluster = start(Cluster::plan().masters(1));
+    let mut cluster = Cluster::plan().masters(1).start();
     let backups = cluster.scratch("backups");
     let back_up = format!("admin backup create {}", backups.display());
     operate(&cluster, &back_up);

@@ -10,11 +10,11 @@ use super::{
     CONFLICT, NEW, OLD, assert_content, configure, create_next_root, give_new_key, give_roots, prepare_retirement,
     restart, status, try_to_retire, upload,
 };
-use crate::security::{DENIED, operate, start};
+use crate::security::{DENIED, operate};
 
 #[test]
 fn no_operation_fails_although_the_leader_is_killed_at_every_step() {
-    let mut cluster = start(Cluster::plan().chunkservers(4));
+    let mut cluster = Cluster::plan().chunkservers(4).start();
     let disturb = |cluster: &mut Cluster, load: &Load| {
         load.await_progress(10, DEADLINE);
         let leader = cluster.wait_leader();
@@ -67,12 +67,11 @@ fn no_operation_fails_although_the_leader_is_killed_at_every_step() {
 
 #[test]
 fn a_client_recovers_when_all_its_tokens_and_tickets_are_for_replaced_keys() {
-    let mut cluster = start(
-        Cluster::plan()
-            .masters(1)
-            .chunkservers(2)
-            .master_tables("[cluster]\nreplicas = 2"),
-    );
+    let mut cluster = Cluster::plan()
+        .masters(1)
+        .chunkservers(2)
+        .master_tables("[cluster]\nreplicas = 2")
+        .start();
     create_next_root(&cluster);
     give_roots(&mut cluster, "m1", &[NEW, OLD]);
     let (large, small) = (content::bytes(1, 2 * MIB), content::bytes(2, 100));
@@ -112,7 +111,7 @@ fn a_client_recovers_when_all_its_tokens_and_tickets_are_for_replaced_keys() {
 
 #[test]
 fn a_master_that_missed_the_rotation_follows_but_does_not_lead() {
-    let mut cluster = start(Cluster::plan());
+    let mut cluster = Cluster::plan().start();
     create_next_root(&cluster);
     give_roots(&mut cluster, "m1", &[NEW, OLD]);
     give_roots(&mut cluster, "m2", &[NEW, OLD]);
@@ -150,7 +149,7 @@ fn a_master_that_missed_the_rotation_follows_but_does_not_lead() {
 
 #[test]
 fn a_leader_without_the_new_root_key_hands_over_before_its_first_use() {
-    let mut cluster = start(Cluster::plan());
+    let mut cluster = Cluster::plan().start();
     create_next_root(&cluster);
     cluster.make_leader("m3");
     give_roots(&mut cluster, "m1", &[NEW, OLD]);
@@ -161,7 +160,7 @@ fn a_leader_without_the_new_root_key_hands_over_before_its_first_use() {
 
 #[test]
 fn a_master_that_is_added_midway_needs_both_root_keys() {
-    let mut cluster = start(Cluster::plan().masters(1));
+    let mut cluster = Cluster::plan().masters(1).start();
     prepare_retirement(&mut cluster);
     let joining = cluster.prepare_joining_master();
     let add = |cluster: &Cluster| {
@@ -191,7 +190,7 @@ fn released_clients_work_with_new_keys() {
     let (Some(first), Some(second)) = (E3B02CA.programs(), FBA1805.programs()) else {
         return;
     };
-    let mut cluster = start(Cluster::plan().plain().masters(1));
+    let mut cluster = Cluster::plan().plain().masters(1).start();
     prepare_retirement(&mut cluster);
     try_to_retire(&cluster).ok();
     for (number, programs) in [first, second].iter().enumerate() {

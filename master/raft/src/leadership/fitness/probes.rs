@@ -9,7 +9,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::{join_all, join3};
-use gabion_protocol::Feature;
 use gabion_protocol::net::names_loopback;
 use gabion_protocol::process::monotonic;
 use openraft::async_runtime::WatchReceiver as _;
@@ -73,7 +72,7 @@ async fn fetch_reports(raft: &Raft, links: &Arc<PeerConnections>, peer: (u64, &M
     loop {
         timer.tick().await;
         let leads = raft.metrics().borrow_watched().current_leader == Some(links.local.id);
-        if leads && links.last_level(peer.0) >= Some(Feature::Paths.level()) {
+        if leads && links.last_level(peer.0).is_some() {
             let asked = monotonic();
             let answer = links.ask(
                 peer,

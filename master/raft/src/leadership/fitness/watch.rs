@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use gabion_protocol::Feature;
 use gabion_protocol::net::names_loopback;
 use gabion_protocol::paths::{Fault, Link, PathMonitor};
 use gabion_protocol::process::monotonic;
@@ -114,7 +113,7 @@ impl RaftHandle {
         let (members, links) = (self.watched().membership_config.membership().clone(), &self.0.links);
         let (request, mut asked) = (Request::TryAddress(address.to_owned()), Vec::new());
         for (id, node) in members.nodes() {
-            if *id != self.id() && links.last_level(*id) >= Some(Feature::Paths.level()) {
+            if *id != self.id() && links.last_level(*id).is_some() {
                 asked.push(links.ask(
                     (*id, node),
                     Purpose::SecondOpinion,

@@ -4,14 +4,10 @@
 //! [`Timings::TRUSTED`], counted from before the follower received its last message. So a follower may vote again after
 //! [`Timings::lease_after_departure`], whether or not the leader is really dead. Closed connections merely tell it that voting early is worthwhile: a
 //! leader that is only slow keeps its connections, and is given the usual time.
-//!
-//! A leader of an earlier release always gets the usual time. Its version of openraft can take a late answer for the answer to a
-//! later message, so it may rely on a follower for longer than it should. The usual time has the larger margin for that.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
-use gabion_protocol::Feature;
 use gabion_protocol::ids::Incarnation;
 
 use crate::leadership::timings::Timings;
@@ -25,8 +21,6 @@ const DEFERENCE: Duration = Duration::from_millis(100);
 pub(super) struct Contact {
     pub(super) vote: Vote,
     pub(super) process: Incarnation,
-    /// The highest feature level that the leader's program knows.
-    pub(super) level: u32,
     /// The monotonic time of its arrival.
     pub(super) at: Duration,
 }
@@ -62,11 +56,9 @@ impl Departure {
         self.last = Some(contact);
     }
 
-    /// Returns the last message of the leader that this master follows with `vote`, if that leader has closed all its connections
-    /// and may be replaced early.
+    /// Returns the last message of the leader that this master follows with `vote`, if that leader has closed all its connections.
     pub(super) fn departed(&self, vote: Option<Vote>) -> Option<Contact> {
         self.last
-            .filter(|last| last.level >= Feature::ExactLease.level())
             .filter(|last| Some(last.vote) == vote && !self.connections.contains_key(&last.process))
     }
 
@@ -94,8 +86,6 @@ impl Departure {
 
 #[cfg(test)]
 mod tests {
-    use gabion_protocol::hello::LEVEL_MAX;
-
     use super::*;
 
     const LEADER: Incarnation = Incarnation([1; 16]);
@@ -109,17 +99,12 @@ mod tests {
 
     /// Returns a follower to which the leader of term 5 has two connections.
     fn follower() -> Departure {
-        follower_of_level(LEVEL_MAX)
-    }
-
-    fn follower_of_level(level: u32) -> Departure {
         let mut follower = Departure::default();
         follower.connected(LEADER);
         follower.connected(LEADER);
         follower.heard(Contact {
             vote: vote(5),
             process: LEADER,
-            level,
             at: HEARD,
         });
         follower
@@ -136,20 +121,6 @@ mod tests {
         assert!(follower.may_vote(Some(vote(5)), late));
         follower.connected(LEADER);
         assert!(!follower.may_vote(Some(vote(5)), late));
-    }
-
-    #[test]
-    fn a_leader_of_an_earlier_release_gets_the_usual_time() {
-        for (level, is_replaced_early) in [(1, false), (2, false), (3, true)] {
-            let mut follower = follower_of_level(level);
-            follower.disconnected(LEADER);
-            follower.disconnected(LEADER);
-            assert_eq!(
-                follower.may_vote(Some(vote(5)), HEARD + WAIT),
-                is_replaced_early,
-                "level {level}"
-            );
-        }
     }
 
     #[test]

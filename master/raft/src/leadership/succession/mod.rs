@@ -99,7 +99,6 @@ impl Succession {
         departure.heard(Contact {
             vote,
             process: leader.incarnation,
-            level: leader.level,
             at,
         });
         self.heard_ms.store(Span(at).millis(), Ordering::Relaxed);

@@ -79,9 +79,4 @@ impl AddressBook {
     pub(crate) fn insert(&self, id: u64, incarnation: Incarnation, profile: Profile) {
         self.profiles.lock().insert(id, (incarnation, profile));
     }
-
-    /// Forgets the profile of master `id`, which now runs a program that sends none.
-    pub(crate) fn forget(&self, id: u64) {
-        self.profiles.lock().remove(&id);
-    }
 }

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use gabion_protocol::Feature;
 use gabion_protocol::error::WireError;
 use gabion_protocol::frame::Kind;
 use openraft::async_runtime::WatchReceiver as _;
@@ -40,10 +39,6 @@ async fn exchange(links: &Arc<PeerConnections>, id: u64, node: &MasterNode) {
     let exchanged = async {
         let connection = links.connect(id, node, Purpose::Control).await?;
         let peer = &connection.peer().introduction;
-        if peer.level < Feature::Settings.level() {
-            links.book.forget(id);
-            return Ok(());
-        }
         let request = Request::Profile(links.book.own.clone());
         let answer = connection.call(Kind::RaftRequest, &request, Bytes::new(), PERIOD);
         if let (Response::Profile(profile), _) = answer.await? {

@@ -26,7 +26,7 @@ use crate::types::Membership;
 use crate::{Failure, Machine, ProposeError};
 use gabion_protocol::keys::RootKey;
 use gabion_state::rows::{Batch, Rows, RowsError};
-use gabion_state::{LEVEL_FIRST, LogAt, Outcome, Reply};
+use gabion_state::{LEVEL_KNOWN, LogAt, Outcome, Reply};
 
 /// A state machine for tests: `key=value` sets a row, `#` marks a hash, `?` cannot be applied. The reply says whether the row
 /// existed, as `more`.
@@ -588,14 +588,14 @@ async fn an_emptied_directory_is_refused_and_a_new_id_takes_its_place() {
     cluster.run(4).await.unwrap();
     let leader = cluster.leader().await.clone();
     leader
-        .replace_member(lost, 4, node.clone(), LEVEL_FIRST, HANG_TIMEOUT)
+        .replace_member(lost, 4, node.clone(), LEVEL_KNOWN, HANG_TIMEOUT)
         .await
         .unwrap();
     let (index, _) = cluster.propose("c=3").await;
     cluster.wait_applied(4, index).await;
     let voters: Vec<u64> = leader.metrics().voters.into_keys().collect();
     assert!(voters.contains(&4) && !voters.contains(&lost), "{voters:?}");
-    let burnt = leader.add_member(lost, node, LEVEL_FIRST, HANG_TIMEOUT).await;
+    let burnt = leader.add_member(lost, node, LEVEL_KNOWN, HANG_TIMEOUT).await;
     assert!(
         matches!(burnt, Err(MembershipError::IdReused(id)) if id == lost),
         "{burnt:?}"

@@ -26,7 +26,7 @@ use gabion_plan::cluster_view::ClusterView;
 use gabion_plan::compaction::sweep::{Found, Sweep, SweepInput, load};
 use gabion_plan::compaction::{CompactionDecision, ReplicaResult, decide};
 use gabion_raft::store::state_db::View;
-use gabion_state::compaction::{self, CompactionStep, GATHER_LEVEL};
+use gabion_state::compaction::{self, CompactionStep};
 use gabion_state::rows::{Rows, RowsError};
 use gabion_state::{Command, Refusal, read};
 
@@ -53,8 +53,6 @@ struct CompactionScan {
     /// Compactions that end: their file, how, and the large chunk.
     ends: Vec<(Ino, CompactionDecision, ChunkId)>,
     found: Found,
-    /// The cluster's feature level.
-    level: u32,
 }
 
 /// Compacts files.
@@ -138,8 +136,8 @@ impl Compactor {
                 }
             };
             let why = problem.as_deref().unwrap_or("the file has changed");
-            // With gathering, a write spoils only the bytes that it overwrites, so the rest of the file need not wait.
-            if problem.is_none() && scan.level >= GATHER_LEVEL {
+            // A write spoils only the bytes that it overwrites, so the rest of the file need not wait.
+            if problem.is_none() {
                 tracing::debug!(%file, %chunk, why, "compaction aborted");
             } else {
                 tracing::info!(%file, %chunk, why, "compaction aborted");
@@ -158,10 +156,11 @@ impl Compactor {
         for plan in scan.found.plans {
             let file = plan.file;
             tracing::debug!(%file, ranges = plan.ranges.len(), targets = ?plan.targets, "starting compaction");
-            let command = Command::Merge(plan.into_step(scan.level, write_time_us()));
+            let begun_us = write_time_us();
+            let command = Command::Merge(CompactionStep::Gather { plan, begun_us });
             if let Err(refusal) = master.log(&command, Some(term)).await?.0 {
                 tracing::debug!(%file, %refusal, "cannot start compaction");
-                if !matches!(refusal, Refusal::ExtentsChanged { .. }) || scan.level < GATHER_LEVEL {
+                if !matches!(refusal, Refusal::ExtentsChanged { .. }) {
                     self.state.sweep.avoid(file, monotonic());
                 }
             }
@@ -194,10 +193,7 @@ fn scan(
     let under_way = compaction::under_way(rows)?;
     let (mut since, now) = (BTreeMap::new(), monotonic());
     let mut building: BTreeMap<ServerId, usize> = BTreeMap::new();
-    let mut scan = CompactionScan {
-        level: read::level(rows)?,
-        ..CompactionScan::default()
-    };
+    let mut scan = CompactionScan::default();
     for (id, row) in &under_way {
         let Some(chunk) = read::chunk(rows, *id)? else { continue };
         let began = *state.since.get(id).unwrap_or(&now);
@@ -228,7 +224,6 @@ fn scan(
             building,
             now,
             state_now: read::now(rows)?,
-            level: scan.level,
             seed: seed(),
         };
         scan.found = state.sweep.round(rows, &input)?;

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use gabion_protocol::Feature;
 use gabion_protocol::hint::{FileName, Hint, Origin, Position, WrittenRange};
 use gabion_protocol::ids::{ChunkId, ReplicaNumber, ServerId};
 use gabion_protocol::limits::{COMPACTIONS_PER_SERVER_MAX, MERGE_SOURCES_MAX};
@@ -32,20 +31,14 @@ pub(in crate::server) fn compact_orders(
         if orders.len() < COMPACTIONS_PER_SERVER_MAX
             && let Some(order) = compact_order(rows, access, built, id, &row)?
         {
-            orders.push(match hint(rows, id, &row)? {
-                Some(hint) => Order::CompactWithHint(order, hint),
-                None => Order::Compact(order),
-            });
+            orders.push(Order::CompactWithHint(order, hint(rows, id, &row)?));
         }
     }
     Ok(orders)
 }
 
-/// Returns the hint for the large chunk `id` of the compaction `row`; `None` if the cluster stores no hints yet.
-fn hint(rows: &dyn Rows, id: ChunkId, row: &Compaction) -> Result<Option<Hint>, RowsError> {
-    if read::level(rows)? < Feature::Hints.level() {
-        return Ok(None);
-    }
+/// Returns the hint for the large chunk `id` of the compaction `row`.
+fn hint(rows: &dyn Rows, id: ChunkId, row: &Compaction) -> Result<Hint, RowsError> {
     let path = read::path_of(rows, row.file)?.and_then(|path| FsPath::parse(&path).ok());
     let written = |range: Range<u64>| WrittenRange {
         offset: range.start,
@@ -62,7 +55,7 @@ fn hint(rows: &dyn Rows, id: ChunkId, row: &Compaction) -> Result<Option<Hint>, 
         },
         name: path.map(FileName::absolute),
     };
-    Ok(Some(origin.to_hint()))
+    Ok(origin.to_hint())
 }
 
 /// Returns the order to build a chunkserver's replica of the large chunk `id`; `None` if there is nothing to build.

@@ -25,7 +25,7 @@ use crate::server::operators::events::note_event;
 use crate::server::shared::Master;
 use gabion_plan::events::EventPlanner;
 use gabion_state::Command;
-use gabion_state::events::{self, HealthChange};
+use gabion_state::events::HealthChange;
 use gabion_state::key::Mute;
 
 /// Interval at which the health is checked.
@@ -121,7 +121,7 @@ impl HealthWatch {
     async fn log_findings(&mut self, master: &Master, term: u64) -> Result<(), WireError> {
         let (overview, log) = master.make_overview(true).await?;
         let is_counting = overview.chunks.counted_at_ms.is_none();
-        if overview.level < events::LEVEL || !overview.is_from_leader() || is_counting {
+        if !overview.is_from_leader() || is_counting {
             return Ok(());
         }
         self.planner.take_if(|(led, _)| *led != term);
@@ -159,7 +159,7 @@ impl Master {
     ///
     /// # Errors
     /// [`ErrorCode::NotFound`] if no such finding stands: as in Ceph, a fault cannot be muted before it is seen;
-    /// [`ErrorCode::LimitExceeded`] above [`MUTE_MS_MAX`]; [`ErrorCode::WrongVersion`] below the feature level of events; or a
+    /// [`ErrorCode::LimitExceeded`] above [`MUTE_MS_MAX`]; or a
     /// redirect to the leader.
     pub(in crate::server) async fn mute(
         &self,

@@ -16,7 +16,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use gabion_protocol::Feature;
 use gabion_protocol::error::WireError;
 use gabion_protocol::ids::{ReplicaId, ServerId};
 use gabion_protocol::limits::BATCH_ROWS_MAX;
@@ -34,9 +33,9 @@ use gabion_plan::recount::Recount;
 use gabion_plan::repair::{self as planner, Plan};
 use gabion_plan::search::{Hints, Search};
 use gabion_raft::store::state_db::View;
+use gabion_state::Command;
 use gabion_state::erasure::ErasureStep;
 use gabion_state::repair::REPAIR_BATCH_MAX;
-use gabion_state::{Command, read};
 
 /// Interval of the rounds: a chunk waits for several seconds before it is repaired anyway.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -141,7 +140,7 @@ async fn scan(
     let (repairs, now) = (&master.memory.repairs, monotonic());
     let (mut progress, assigned) = repairs.state.lock().begin_round(now);
     let leaving = master.memory.servers.disks.leaving();
-    let in_place_left = repairs.in_place_left(now, |server| fleet.answers(server));
+    progress.in_place_left = repairs.in_place_left(now, |server| fleet.answers(server));
     progress.rereading = repairs.rereads.for_round(now);
     let hints = Hints {
         leaving: leaving.clone(),
@@ -157,9 +156,6 @@ async fn scan(
             if now > *since.entry(copy).or_insert(now) + allowed {
                 progress.overdue.insert(copy);
             }
-        }
-        if read::level(view)? >= Feature::RepairInPlace.level() {
-            progress.in_place_left = in_place_left;
         }
         let plan = planner::plan(&fleet, &chunks, &progress, seed());
         assigned.extend(&plan.sources);

@@ -10,9 +10,9 @@ use gabion_protocol::messages::master::mirrors::{Item, S3Place};
 use gabion_protocol::path::FsPath;
 
 use super::source::{BATCH, Candidates, Source};
-use crate::migrate::levels::Added;
 use crate::history;
 use crate::key::{self, Attributes, AttributesKey, Dentry, DentryKey, InodeKey, Key as _, Revision, Takeover};
+use crate::migrate::levels::Added;
 use crate::rows::{Rows, RowsError};
 use crate::tx::Tx;
 

@@ -15,11 +15,11 @@ use gabion_protocol::path::FsPath;
 use super::source::{BATCH, Candidates, Source};
 use super::standing::{self, below};
 use super::table::{self, relative};
-use crate::migrate::levels::Added;
 use crate::access::keys;
 use crate::cluster::events;
 use crate::key::{AccessPolicyKey, KeyRestriction, KeyRestrictionKey, Takeover, TakeoverKey};
 use crate::locks::holders;
+use crate::migrate::levels::Added;
 use crate::rows::{Rows, RowsError};
 use crate::tx::Tx;
 

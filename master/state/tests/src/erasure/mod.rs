@@ -27,12 +27,7 @@ pub fn policy() -> ErasurePolicy {
 /// Returns a machine with five chunkservers and a policy for all files.
 pub fn start() -> (Machine, Client) {
     let mut machine = Machine::new();
-    machine
-        .apply(&Command::SetLevel {
-            level: 3,
-        })
-        .0
-        .unwrap();
+    machine.apply(&Command::SetLevel { level: 3 }).0.unwrap();
     machine.register("c5", None, 5, 1).unwrap();
     let (directory, policy) = (Ino::ROOT, Some(policy()));
     step(&mut machine, ErasureStep::SetPolicy { directory, policy }).unwrap();

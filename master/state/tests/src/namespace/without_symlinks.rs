@@ -149,4 +149,3 @@ fn a_symlink_that_appears_during_an_upload_is_not_followed() {
     assert!(matches!(outcome, Err(Refusal::Symlink { .. })), "{outcome:?}");
     assert_eq!(other_team(&machine), before);
 }
-

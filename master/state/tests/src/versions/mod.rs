@@ -53,12 +53,7 @@ struct World {
 impl World {
     fn new() -> Self {
         let mut machine = Machine::new();
-        machine
-            .apply(&Command::SetLevel {
-                level: 4,
-            })
-            .0
-            .unwrap();
+        machine.apply(&Command::SetLevel { level: 4 }).0.unwrap();
         for (key, at, right) in [
             ("manager", "/", Right::Write),
             ("manager", "/v", Right::Manage),

@@ -34,10 +34,7 @@ impl World {
     }
 
     pub(super) fn reach(&mut self, level: u32) {
-        self.machine
-            .apply(&Command::SetLevel { level })
-            .0
-            .unwrap();
+        self.machine.apply(&Command::SetLevel { level }).0.unwrap();
     }
 
     pub(super) fn update(&mut self, at: &str, changes: Vec<AttributeChange>) -> Result<Outcome, ErrorCode> {

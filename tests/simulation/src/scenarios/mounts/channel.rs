@@ -98,16 +98,3 @@ pub(super) async fn a_mount_gets_new_leases_although_it_could_not_return_the_old
     heal().await;
     check_leases_return(&idle).await;
 }
-
-pub(super) async fn a_mount_combines_its_polls_after_an_upgrade() {
-    form::<3>(&["cluster.level=4"]).await;
-    let old = mount("old", &[]).await;
-    let file = lock(&old).await.expect("the lock is free");
-    check_recall_and_notice(&file, "before").await;
-    assert!(polls_in_ten_seconds().await > 30);
-    let upgraded = cluster::admin().operator().finish_upgrade(5).await;
-    upgraded.expect("all servers are up");
-    sleep(IDLE).await;
-    assert!(polls_in_ten_seconds().await <= 10);
-    check_recall_and_notice(&file, "afterwards").await;
-}

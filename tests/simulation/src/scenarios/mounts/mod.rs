@@ -42,5 +42,4 @@ pub(crate) const ALL: &[Scenario] = scenarios![
     an_idle_mount_polls_rarely_and_resumes_at_once,
     an_idle_mount_keeps_its_lock_and_hears_of_changes,
     a_mount_gets_new_leases_although_it_could_not_return_the_old_ones,
-    a_mount_combines_its_polls_after_an_upgrade,
 ];
