@@ -2,20 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full};
-use hyper::{Method, Request, StatusCode, header};
-use hyper_util::rt::TokioIo;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, ServerName};
+use reqwest::{Certificate, Method, StatusCode, header};
 use serde_json::{Value, json};
-use tokio::net::TcpStream;
-use tokio_util::task::AbortOnDropHandle;
 
 use crate::messages::Strings;
 use crate::status::{Code, Status};
@@ -113,9 +105,9 @@ impl Kubernetes {
 
     async fn request(&self, method: Method, path: &str, body: Option<Value>) -> Result<Value, Status> {
         let what = format!("the Kubernetes request {method} {path} has failed");
-        let answer = tokio::time::timeout(TIMEOUT, Box::pin(self.exchange(method, path, body))).await;
-        let answer = answer.unwrap_or_else(|_| Err("it timed out".into()));
-        let (status, body) = answer.map_err(|error| Code::Unavailable.because(format!("{what}: {error}")))?;
+        let failed =
+            |error: AnyError| Code::Unavailable.because(format!("{what}: {}", gabion_http::with_causes(&*error)));
+        let (status, body) = self.exchange(method, path, body).await.map_err(failed)?;
         let code = match status {
             _ if status.is_success() => return Ok(body),
             StatusCode::NOT_FOUND => Code::NotFound,
@@ -132,47 +124,22 @@ impl Kubernetes {
             true => format!("[{}]:{}", self.api_host, self.api_port),
             false => format!("{}:{}", self.api_host, self.api_port),
         };
-        let body = Bytes::from(body.map(|body| body.to_string()).unwrap_or_default());
-        let request = Request::builder()
-            .method(method)
-            .uri(path)
-            .header(header::HOST, &host)
-            .header(
-                header::AUTHORIZATION,
-                format!("Bearer {}", self.credential("token")?.trim()),
-            )
+        let authority = Certificate::from_pem_bundle(self.credential("ca.crt")?.as_bytes())?;
+        let client = gabion_http::client()
+            .no_proxy()
+            .tls_certs_only(authority)
+            .timeout(TIMEOUT);
+        let request = (client.build()?.request(method, format!("https://{host}{path}")))
+            .bearer_auth(self.credential("token")?.trim())
             .header(header::CONTENT_TYPE, "application/json")
-            .body(Full::new(body))?;
-        let (connector, name) = (self.connector()?, ServerName::try_from(self.api_host.clone())?);
-        let stream = TcpStream::connect(&host).await?;
-        stream.set_nodelay(true)?;
-        let stream = connector.connect(name, stream).await?;
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-        let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
-        let (head, body) = sender.send_request(request).await?.into_parts();
-        let body = body.collect().await?.to_bytes();
+            .body(body.map(|body| body.to_string()).unwrap_or_default());
+        let response = request.send().await?;
+        let status = response.status();
         // A proxy may answer an error in plain text.
-        match serde_json::from_slice(&body) {
-            Err(error) if head.status.is_success() => Err(error.into()),
-            body => Ok((head.status, body.unwrap_or(Value::Null))),
+        match serde_json::from_slice(&response.bytes().await?) {
+            Err(error) if status.is_success() => Err(error.into()),
+            body => Ok((status, body.unwrap_or(Value::Null))),
         }
-    }
-
-    fn connector(&self) -> Result<tokio_rustls::TlsConnector, AnyError> {
-        let mut roots = rustls::RootCertStore::empty();
-        for certificate in CertificateDer::pem_slice_iter(self.credential("ca.crt")?.as_bytes()) {
-            roots.add(certificate?)?;
-        }
-        #[allow(
-            deprecated,
-            reason = "the only other provider would add a large C library to the build"
-        )]
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let config = rustls::ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        Ok(Arc::new(config).into())
     }
 
     fn credential(&self, name: &str) -> Result<String, String> {

@@ -4,7 +4,6 @@
 //! |---|---|
 //! | `settings` | the setting `http`, and those for the token and the certificate |
 //! | `port` | listens, and limits connections |
-//! | `connection` | speaks TLS and HTTP on one connection |
 //! | `access` | decides who may read |
 //! | `routes` | answers one request |
 //! | `source` | what a server tells its port |
@@ -16,7 +15,6 @@
 //! files, chunks or clients.
 
 mod access;
-mod connection;
 pub mod metrics;
 mod page;
 mod port;
@@ -25,9 +23,9 @@ mod routes;
 mod settings;
 mod source;
 
-#[doc(hidden)]
-pub use connection::respond_in_memory;
 pub use port::HttpPort;
+#[doc(hidden)]
+pub use port::respond_in_memory;
 pub use probe::probe;
 pub use settings::HttpSettings;
 pub use source::{ClusterDetails, ClusterSource, Source, Subject};

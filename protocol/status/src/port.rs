@@ -1,32 +1,39 @@
-//! Listens for HTTP, and limits what connections may take.
+//! Opens the HTTP port, and sets the limits of its connections.
 
-use std::collections::VecDeque;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use gabion_http::Acceptor;
+use gabion_http::{Acceptor, Connection, Handler, Server, WhenFull};
 use gabion_protocol::{ErrorCode, WireError};
+use http_body_util::Full;
+use hyper::body::{Bytes, Incoming};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Request, Response, StatusCode};
+use hyper_util::rt::TokioIo;
 use tokio::net::TcpListener;
-use tokio_util::task::{AbortOnDropHandle, TaskTracker};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
-use crate::access::is_loopback;
-use crate::connection;
-use crate::routes::Site;
+use crate::access::{Access, is_loopback};
+use crate::routes::{Scope, Site, line};
 use crate::settings::HttpSettings;
 use crate::source::Source;
 
-/// Most connections at a time, including those in a TLS handshake. One more ends the oldest, so that silent sockets cannot keep
-/// a probe out.
 const CONNECTIONS_MAX: usize = 64;
-/// Wait after a failure to accept: mostly file descriptors are lacking, and no event tells when there are some again.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// The most bytes in the headers of a request. Browsers send the cookies of all other programs on localhost too.
+const HEADER_BYTES_MAX: usize = 32 << 10;
+const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest time to compute a response, and the longest pause in sending it.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A server's HTTP port, which closes when this is dropped.
 #[derive(Debug)]
 pub struct HttpPort {
     site: Arc<Site>,
-    tasks: TaskTracker,
-    accepting: Option<AbortOnDropHandle<()>>,
+    stop: CancellationToken,
+    serving: Option<AbortOnDropHandle<()>>,
 }
 
 impl HttpPort {
@@ -45,8 +52,8 @@ impl HttpPort {
         };
         let mut port = Self {
             site: Arc::new(Site::new(settings.name.clone(), access, https)),
-            tasks: TaskTracker::new(),
-            accepting: None,
+            stop: CancellationToken::new(),
+            serving: None,
         };
         let Some(address) = settings.address() else {
             return Ok(port);
@@ -62,8 +69,17 @@ impl HttpPort {
                          token; set http_certificate and http_private_key to use HTTPS"
                     );
                 }
-                let accepting = accept_all(listener, Arc::clone(&port.site), port.tasks.clone());
-                port.accepting = Some(AbortOnDropHandle::new(port.tasks.spawn(accepting)));
+                let server = Server {
+                    http: http_options(),
+                    tls: port.site.https.clone(),
+                    header_timeout: HEADER_TIMEOUT,
+                    send_timeout: RESPONSE_TIMEOUT,
+                    shutdown_timeout: RESPONSE_TIMEOUT,
+                    connections_max: CONNECTIONS_MAX,
+                    when_full: WhenFull::CloseOldest,
+                };
+                let serving = server.run(listener, Arc::clone(&port.site), port.stop.clone().cancelled_owned());
+                port.serving = Some(AbortOnDropHandle::new(tokio::spawn(serving)));
             }
             Err(error) if settings.http.is_none() => {
                 tracing::warn!(address, %error, "cannot bind the HTTP port, so this server has no status page or \
@@ -84,27 +100,46 @@ impl HttpPort {
 
     /// Closes the port, and waits until no request uses the source any more.
     pub async fn close(self) {
-        drop(self.accepting);
-        self.tasks.close();
-        self.tasks.wait().await;
+        self.stop.cancel();
+        if let Some(serving) = self.serving {
+            // The task fails only by a panic, which has been reported.
+            let _ = serving.await;
+        }
     }
 }
 
-async fn accept_all(listener: TcpListener, site: Arc<Site>, tasks: TaskTracker) {
-    let mut connections = VecDeque::<AbortOnDropHandle<()>>::new();
-    loop {
-        match listener.accept().await {
-            Ok((socket, _)) => {
-                connections.retain(|connection| !connection.is_finished());
-                let site = Arc::clone(&site);
-                let serving = tasks.spawn(async move { connection::serve(socket, &site).await });
-                connections.push_front(AbortOnDropHandle::new(serving));
-                connections.truncate(CONNECTIONS_MAX);
-            }
-            Err(error) => {
-                tracing::debug!(%error, "cannot accept an HTTP connection");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-            }
-        }
+/// Returns the options for connections that carry a single request.
+fn http_options() -> http1::Builder {
+    let mut http = http1::Builder::new();
+    http.max_buf_size(HEADER_BYTES_MAX).keep_alive(false).half_close(true);
+    http
+}
+
+impl Handler for Site {
+    type Body = Full<Bytes>;
+
+    async fn respond(self: Arc<Self>, request: Request<Incoming>, connection: Connection) -> Response<Self::Body> {
+        let scope = match self.https.is_some() && !connection.is_secure {
+            true => Scope::Probes,
+            false => Scope::Everything,
+        };
+        let (head, _) = request.into_parts();
+        let answer = tokio::time::timeout(RESPONSE_TIMEOUT, self.answer(&head, scope)).await;
+        answer.unwrap_or_else(|_| line(StatusCode::SERVICE_UNAVAILABLE, "the request timed out"))
     }
+}
+
+/// Returns what the server `m1`, which requires `token` and is still starting, sends to a client that sends `request`. This is
+/// the entry point for fuzzing.
+pub async fn respond_in_memory(token: Option<&str>, request: &[u8]) -> Vec<u8> {
+    let access = token.map_or(Access::ThisMachine, Access::by_token);
+    let (site, mut response) = (&Site::new("m1".to_owned(), access, None), Vec::new());
+    let service = service_fn(|request: Request<Incoming>| {
+        let (head, _) = request.into_parts();
+        async move { Ok::<_, Infallible>(site.answer(&head, Scope::Everything).await) }
+    });
+    let stream = TokioIo::new(tokio::io::join(request, &mut response));
+    // After a malformed request, the response is whatever was sent before the failure.
+    let _ = http_options().serve_connection(stream, service).await;
+    response
 }

@@ -1,17 +1,18 @@
 //! `--probe`: asks a running server whether it is ready, for container images that have no HTTP client.
 
-use std::io::{self, Read as _, Write as _};
-use std::net::{TcpStream, ToSocketAddrs as _};
+use std::error::Error;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use gabion_protocol::output::note;
 use gabion_protocol::{ErrorCode, WireError};
+use http_body_util::{BodyExt as _, Limited};
+use hyper::Response;
 
 use crate::settings::HttpSettings;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
-const ANSWER_BYTES_MAX: u64 = 16 << 10;
+const ANSWER_BYTES_MAX: usize = 16 << 10;
 
 /// Says on standard error whether the server that has these settings is ready. Returns the exit code 0 or 1, the only ones that
 /// a container's health check may have.
@@ -42,28 +43,30 @@ fn readiness(settings: &HttpSettings<'_>) -> Result<String, WireError> {
         )
         .help("start the server; if it is already running, check its log")
     };
-    let answer = ask(&address).map_err(|error| silent(&error))?;
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or_default();
-    if !body.starts_with(&format!("{name} is ")) {
+    let (is_ready, answer) = ask(&address).map_err(|error| silent(&gabion_http::with_causes(&*error)))?;
+    if !answer.starts_with(&format!("{name} is ")) {
         return Err(silent(&"a different program is listening on that port"));
     }
-    match head.split(' ').nth(1) {
-        Some("200") => Ok(body.trim_end().to_owned()),
-        _ => Err(WireError::new(ErrorCode::Busy, body.trim_end())),
+    match is_ready {
+        true => Ok(answer),
+        false => Err(WireError::new(ErrorCode::Busy, answer)),
     }
 }
 
-/// Returns the whole answer. In HTTP/1.0 it ends with the connection, so there is nothing to parse.
-fn ask(address: &str) -> io::Result<String> {
-    let none = Err(io::ErrorKind::AddrNotAvailable.into());
-    let mut socket = address.to_socket_addrs()?.fold(none, |socket, address| {
-        socket.or_else(|_| TcpStream::connect_timeout(&address, TIMEOUT))
-    })?;
-    socket.set_read_timeout(Some(TIMEOUT))?;
-    socket.write_all(b"GET /ready HTTP/1.0\r\n\r\n")?;
-    let mut answer = String::new();
-    match socket.take(ANSWER_BYTES_MAX).read_to_string(&mut answer) {
-        Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(io::ErrorKind::TimedOut.into()),
-        read => read.map(|_| answer),
-    }
+/// Returns whether `/ready` reports success, and the text of its response.
+fn ask(address: &str) -> Result<(bool, String), Box<dyn Error>> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(async {
+        // The container may have no trusted certificates, and probes need none.
+        let client = gabion_http::client().no_proxy().tls_certs_only([]).timeout(TIMEOUT);
+        let response = client.build()?.get(format!("http://{address}/ready")).send().await?;
+        let is_ready = response.status().is_success();
+        let body = Limited::new(Response::from(response).into_body(), ANSWER_BYTES_MAX);
+        let body = body
+            .collect()
+            .await
+            .map_err(|error| error as Box<dyn Error>)?
+            .to_bytes();
+        Ok((is_ready, String::from_utf8_lossy(&body).trim_end().to_owned()))
+    })
 }

@@ -250,7 +250,7 @@ fn page_number(uri: &Uri) -> usize {
     parameter(uri, "page").and_then(|page| page.parse().ok()).unwrap_or(1)
 }
 
-fn line(status: StatusCode, text: &str) -> Response {
+pub(crate) fn line(status: StatusCode, text: &str) -> Response {
     response(status, "text/plain; charset=utf-8", format!("{text}\n"))
 }
 

@@ -19,7 +19,7 @@ use crate::access::keys::{AccessKey, KeyStore};
 use crate::command::args::{Common, Serve};
 use crate::command::secrets;
 use crate::http::address::Domain;
-use crate::http::server::Server;
+use crate::http::server;
 use crate::memory::Budget;
 use crate::objects::hashing::HashThreads;
 use crate::pipeline::dispatch::Dispatcher;
@@ -98,9 +98,9 @@ pub(crate) async fn run(common: &Common, serve: Serve, stop: BoxFuture<'_, io::R
         spent: Mutex::default(),
         retry_time: serve.client_timeout.0,
     };
-    let server = Server::new(dispatcher, tls, serve.client_timeout.0, budget.connections);
+    let (server, port) = server::prepare(dispatcher, tls, serve.client_timeout.0, budget.connections);
     gabion_protocol::service::notify_ready();
-    let stopped = server.run(listener, stop).await;
+    let stopped = server.run(listener, port, stop).await;
     stopped.map_err(|error| Failure::local("listen for", "signals", &error))
 }
 

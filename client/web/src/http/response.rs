@@ -13,7 +13,8 @@ use hyper::header::{CONTENT_SECURITY_POLICY, HeaderValue};
 use maud::Markup;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-pub(crate) type Response = hyper::Response<UnsyncBoxBody<Bytes, io::Error>>;
+pub(crate) type Body = UnsyncBoxBody<Bytes, io::Error>;
+pub(crate) type Response = hyper::Response<Body>;
 
 const IN_NAME: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 const IN_PATH: &AsciiSet = &IN_NAME.remove(b'/');

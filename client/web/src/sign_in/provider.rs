@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use gabion_client::terminal::Failure;
+use gabion_http::with_causes;
 use gabion_protocol::process::wall_ms;
 use gabion_protocol::text_file;
 use hyper::StatusCode;
@@ -93,14 +94,12 @@ impl Provider {
             let text = text_file::read(path).map_err(|error| Failure::local("read", path.display(), &error))?;
             Ok::<_, Failure>(ClientSecret::new(text.trim().to_owned()))
         });
-        gabion_http::provide_for_clients();
-        let http = reqwest::Client::builder()
-            .redirect(reqwest::redirect::Policy::none())
-            .timeout(TIMEOUT)
-            .build();
+        let http = gabion_http::client().timeout(TIMEOUT).build();
         let help = "install the system's CA certificates, or name a file with them in SSL_CERT_FILE";
         Ok(Self {
-            http: Http(http.map_err(|error| Failure::usage(format!("cannot prepare HTTPS: {}", chain(&error)), help))?),
+            http: Http(
+                http.map_err(|error| Failure::usage(format!("cannot prepare HTTPS: {}", with_causes(&error)), help))?,
+            ),
             issuer: IssuerUrl::new(options.issuer.clone().unwrap_or_default()).map_err(Failure::defect)?,
             client_id: options.client_id.clone(),
             secret: secret.transpose()?,
@@ -333,17 +332,12 @@ fn person(claims: &Map<String, Value>, user_claim: &str, groups_claim: &str) -> 
     })
 }
 
-fn chain(error: &dyn Error) -> String {
-    let causes = std::iter::successors(error.source(), |cause| (*cause).source());
-    causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
-}
-
 fn unreachable(error: &dyn Error) -> Problem {
-    Problem::unavailable(format!("The sign-in provider cannot be used: {}.", chain(error)))
+    Problem::unavailable(format!("The sign-in provider cannot be used: {}.", with_causes(error)))
 }
 
 fn refused(error: &dyn Error) -> Problem {
-    rejection(&chain(error))
+    rejection(&with_causes(error))
 }
 
 fn rejection(why: &str) -> Problem {

@@ -9,7 +9,6 @@ use std::time::{Duration, SystemTime};
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
@@ -23,8 +22,6 @@ use gabion_protocol::{ErrorCode, WireError};
 const POLL_PERIOD: Duration = Duration::from_secs(1);
 /// The most that a connection holds for a client that does not read.
 const SEND_BYTES_MAX: usize = 64 << 10;
-/// The first byte that a TLS client sends. No HTTP request begins with it.
-const HANDSHAKE_RECORD: u8 = 0x16;
 
 /// The buffers that TLS adds to a connection, at most. Besides the bytes to send, rustls holds up to 64 KiB that it has not
 /// decrypted yet, and two decrypted records of 16 KiB.
@@ -86,7 +83,7 @@ impl Acceptor {
     ///
     /// # Errors
     /// If the handshake fails; [`io::ErrorKind::TimedOut`] if it takes longer than `timeout`.
-    pub async fn accept<S>(&self, socket: S, timeout: Duration) -> io::Result<TlsStream<S>>
+    pub(crate) async fn accept<S>(&self, socket: S, timeout: Duration) -> io::Result<TlsStream<S>>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
@@ -100,16 +97,6 @@ impl Acceptor {
     pub fn expiry(&self) -> SystemTime {
         self.current.lock().not_after.into()
     }
-}
-
-/// Waits for the client's first byte, and returns whether it begins a TLS handshake. The byte remains to be read.
-///
-/// # Errors
-/// If the connection fails; [`io::ErrorKind::TimedOut`] if the client sends nothing within `timeout`.
-pub async fn client_speaks_tls(socket: &TcpStream, timeout: Duration) -> io::Result<bool> {
-    let mut first = [0];
-    tokio::time::timeout(timeout, socket.peek(&mut first)).await??;
-    Ok(first == [HANDSHAKE_RECORD])
 }
 
 fn cannot_watch(error: &dyn std::error::Error) -> WireError {

@@ -85,13 +85,8 @@ impl Certificate {
     deprecated,
     reason = "rustls deprecates ring's provider only because it lacks a post-quantum key exchange"
 )]
-pub(super) fn provider() -> Arc<CryptoProvider> {
+pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
-}
-
-/// Lets the HTTPS clients of other libraries use the same cryptography as the servers, unless the process has chosen its own.
-pub fn provide_for_clients() {
-    let _ = Arc::unwrap_or_clone(provider()).install_default();
 }
 
 fn server_config(key: CertifiedKey) -> ServerConfig {

@@ -1,4 +1,4 @@
-//! The server's side of HTTPS, for the status port and the S3 gateway. Gabion's own connections need no certificates.
+//! The certificate of an HTTPS server. Gabion's own connections need no certificates.
 //!
 //! | module | subject |
 //! |---|---|
@@ -22,7 +22,6 @@ mod renewal;
 mod tests;
 mod x509;
 
-pub use acceptor::{Acceptor, CONNECTION_BYTES, client_speaks_tls};
-pub use certificate::provide_for_clients;
+pub use acceptor::{Acceptor, CONNECTION_BYTES};
+pub(crate) use certificate::provider;
 pub use files::CertificateFiles;
-pub use tokio_rustls::server::TlsStream;

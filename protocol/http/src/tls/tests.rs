@@ -9,9 +9,10 @@ use rustls::pki_types::CertificateDer;
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, RootCertStore, SupportedProtocolVersion};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
+use tokio_rustls::server::TlsStream;
 use tokio_rustls::{TlsConnector, client};
 
-use super::certificate::{Certificate, provider};
+use super::certificate::Certificate;
 use super::files::Contents;
 use super::renewal::{Change, Reminder, Renewal};
 use super::*;

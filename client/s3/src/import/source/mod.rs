@@ -381,7 +381,6 @@ fn signer(http: &reqwest::Client, profile: &Profile) -> Signer<Credential> {
 }
 
 fn http_client(options: &Arguments) -> Outcome<reqwest::Client> {
-    gabion_http::provide_for_clients();
     let mut certificates = Vec::new();
     if let Some(path) = &options.ca_file {
         let text =
@@ -395,8 +394,9 @@ fn http_client(options: &Arguments) -> Outcome<reqwest::Client> {
         }
     }
     let builder = || {
-        let builder = reqwest::Client::builder().redirect(reqwest::redirect::Policy::none());
-        builder.connect_timeout(FIRST_PATIENCE).read_timeout(SILENCE_MAX)
+        gabion_http::client()
+            .connect_timeout(FIRST_PATIENCE)
+            .read_timeout(SILENCE_MAX)
     };
     // A small container has no certificates of its own.
     let with_system = builder().tls_certs_merge(certificates.clone()).build();
