@@ -6,7 +6,6 @@ use s3s::S3Result;
 
 use crate::access::acl::Acl;
 use crate::access::policy::{Action, Question, Target};
-use crate::documents::xml_input;
 use crate::forms;
 use crate::http::address::Domain;
 use crate::http::chunked::ChunkDecoder;
@@ -59,7 +58,6 @@ pub fn screen_request(bytes: &[u8], secret: &str, now_ms: i64) -> bool {
 
 /// Reads `body` as each kind of document whose size limit it keeps.
 fn read_body(head: &Parts, body: &[u8]) {
-    let _ = xml_input::simplify(body);
     if body.len() as u64 <= configuration::ACL_BYTES_MAX {
         let _ = Acl::of_document(body);
     }

@@ -93,7 +93,7 @@ fn seeds() -> Vec<Vec<u8>> {
         "Resource": "arn:aws:s3:::data/?/*",
         "Condition": { "Bool": { "aws:SecureTransport": false }, "StringNotLike": { "s3:prefix": "a*" } },
     }] });
-    let utf16 = Vec::from_iter(policy.to_string().encode_utf16().flat_map(u16::to_le_bytes));
+    let utf16 = Vec::from_iter(format!("\u{feff}{policy}").encode_utf16().flat_map(u16::to_le_bytes));
     let mut requests = vec![
         write.clone().version_2(),
         write.clone().presigned_2(60),

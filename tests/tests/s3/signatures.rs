@@ -138,7 +138,9 @@ fn the_name_and_the_secret_of_a_key_can_be_chosen() {
     }
     let endless = s3.keys().args(["add", "ci", "--secret-file", "/dev/zero"]);
     endless.run().fails(2, &["/dev/zero", "8 to 128"]);
-    let utf16 = Vec::from_iter("second-secret\r\n".encode_utf16().flat_map(u16::to_le_bytes));
+    let utf16 = Vec::from_iter("\u{feff}second-secret\r\n".encode_utf16().flat_map(u16::to_le_bytes));
+    fs::write(file, &utf16[2..]).unwrap();
+    add().fails(2, &["UTF-16 without a byte order mark"]);
     fs::write(file, utf16).unwrap();
     add().ok();
     let chosen = Key {

@@ -6,9 +6,9 @@ use std::io::Read as _;
 use std::path::Path;
 
 use gabion_client::terminal::Failure;
+use gabion_protocol::text_file;
 
 use crate::access::keys;
-use crate::documents::json_input;
 
 /// The environment variables that choose the key of a gateway's first start.
 pub(crate) const NAME_VARIABLE: &str = "GABION_S3_ACCESS_KEY_ID";
@@ -23,10 +23,9 @@ pub(crate) fn from_file(path: &Path) -> Result<String, Failure> {
     File::open(path)
         .and_then(|file| file.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes))
         .map_err(|error| Failure::local("read", &source, &error))?;
-    let text = json_input::decode(&bytes)
-        .ok()
-        .filter(|_| bytes.len() <= FILE_BYTES_MAX);
-    check(&text.unwrap_or_default(), &source)
+    let text = text_file::decode(&bytes)
+        .map_err(|error| invalid(format!("cannot use the secret key in {source}: {error}")))?;
+    check(if bytes.len() <= FILE_BYTES_MAX { &text } else { "" }, &source)
 }
 
 /// Returns the secret in [`SECRET_VARIABLE`], if that is set. Fails if it is not valid.
@@ -37,13 +36,14 @@ pub(crate) fn from_environment() -> Result<Option<String>, Failure> {
         .transpose()
 }
 
+fn invalid(message: String) -> Failure {
+    Failure::usage(message, "use 8 to 128 characters on one line")
+}
+
 fn check(text: &str, source: &str) -> Result<String, Failure> {
     let secret = text.trim_ascii();
     match keys::is_valid_secret(secret) {
         true => Ok(secret.to_owned()),
-        false => Err(Failure::usage(
-            format!("the secret key in {source} is not valid"),
-            "use 8 to 128 characters on one line",
-        )),
+        false => Err(invalid(format!("the secret key in {source} is not valid"))),
     }
 }

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use gabion_protocol::text_file;
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::Value;
 
-use crate::documents::xml_input;
-
-/// Returns the text of a document in UTF-8 or UTF-16, without its byte order mark. Fails with the reason.
+/// Returns the text of a document in UTF-8, or in UTF-16 with a byte order mark. Fails with the reason.
 pub(crate) fn decode(document: &[u8]) -> Result<String, String> {
-    let text = xml_input::decode(document).map_err(|_| "it is not encoded in UTF-8 or UTF-16")?;
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    text_file::decode(document)
+        .map(String::from)
+        .map_err(|error| error.to_string())
 }
 
 /// Returns the value in `text`. Fails with the reason if it is not JSON, or if an object has a name twice: only one of
@@ -99,17 +99,6 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-
-    #[test]
-    fn every_encoding_gives_the_same_text() {
-        let text = "\r\n{\"é\": 1}";
-        for sent in [text.to_owned(), format!("\u{feff}{text}")] {
-            let utf16 = |unit: fn(u16) -> [u8; 2]| Vec::from_iter(sent.encode_utf16().flat_map(unit));
-            for document in [sent.as_bytes(), &utf16(u16::to_le_bytes), &utf16(u16::to_be_bytes)] {
-                assert_eq!(decode(document).as_deref(), Ok(text));
-            }
-        }
-    }
 
     #[test]
     fn amazons_notation_changes_no_other_text() {

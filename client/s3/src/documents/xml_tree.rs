@@ -1,14 +1,14 @@
-//! A small XML document as a tree, for the settings of buckets.
+//! An XML document as a tree.
 //!
-//! These documents decide what is public and what is deleted, so they are read strictly. The parser of `s3s` would take
-//! `<Days>1e3</Days>` for one day, and `<Filter>logs/</Filter>` for a filter that selects everything.
+//! Documents decide what is public and what is deleted, so they are read strictly. For example, `<Filter>logs/</Filter>` must
+//! not pass for a filter that selects everything.
 
 use std::str::FromStr;
 
 use quick_xml::escape::partial_escape;
 use s3s::S3Result;
 
-use crate::documents::xml_input::{self, Node, malformed};
+use crate::documents::xml_input::{self, malformed};
 
 pub(crate) const DECLARATION: &str = r#"<?xml version="1.0" encoding="UTF-8"?>"#;
 const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
@@ -17,53 +17,28 @@ const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
 #[derive(Debug, Default)]
 pub(crate) struct Element {
     pub(crate) name: String,
-    text: String,
-    children: Vec<Self>,
+    pub(super) text: String,
+    pub(super) children: Vec<Self>,
 }
 
 impl Element {
     /// Returns the root of `document`. Fails with `MalformedXML` unless there is exactly one, and it is called `root`.
     pub(crate) fn parse(document: &[u8], root: &str) -> S3Result<Self> {
-        let mut open = vec![Self::default()];
-        xml_input::walk(document, |node| {
-            let has_parent = open.len() > 1;
-            let current = open.last_mut().expect("the document itself stays open");
-            match node {
-                Node::Start { text_before, .. } if has_parent && !is_blank(text_before) => {
-                    return Err(current.unexpected_text());
-                }
-                Node::Start { name, .. } => open.push(Self {
-                    name: String::from_utf8_lossy(name).into_owned(),
-                    ..Self::default()
-                }),
-                Node::End { text, .. } => {
-                    if current.children.is_empty() {
-                        text.clone_into(&mut current.text);
-                    } else if !is_blank(text) {
-                        return Err(current.unexpected_text());
-                    }
-                    let closed = open.pop().expect("an element is open");
-                    open.last_mut().expect("only open elements end").children.push(closed);
-                }
-            }
-            Ok(())
-        })?;
-        match <[Self; 1]>::try_from(open.swap_remove(0).children) {
-            Ok([only]) if only.name == root => Ok(only),
-            _ => Err(malformed(format_args!("it must consist of one {root} element"))),
-        }
+        xml_input::parse(document, root)?.ok_or_else(|| xml_input::not_only(root))
     }
 
-    fn unexpected_text(&self) -> s3s::S3Error {
-        malformed(format_args!("{} must contain elements, not text", self.name))
+    pub(super) fn require_no_text(&self) -> S3Result {
+        match self.text.trim_ascii().is_empty() {
+            true => Ok(()),
+            false => Err(malformed(format_args!("{} must contain elements, not text", self.name))),
+        }
     }
 
     /// Fails if the element holds text, or an element whose name is not among `names`.
     pub(crate) fn allow_only(&self, names: &[&str]) -> S3Result {
         match self.children.iter().find(|child| !names.contains(&child.name.as_str())) {
             Some(child) => Err(malformed(format_args!("{} cannot contain {}", self.name, child.name))),
-            None if is_blank(&self.text) => Ok(()),
-            None => Err(self.unexpected_text()),
+            None => self.require_no_text(),
         }
     }
 
@@ -120,6 +95,14 @@ impl Element {
         Ok(text.map(str::trim_ascii).filter(|text| !text.is_empty()))
     }
 
+    /// Returns the child `ETag` without its quotes, unless that is missing or empty.
+    pub(crate) fn etag(&self) -> S3Result<Option<&str>> {
+        let etag = self
+            .word("ETag")?
+            .map(|etag| etag.trim_start_matches("W/").trim_matches('"'));
+        Ok(etag.filter(|etag| !etag.is_empty()))
+    }
+
     /// Returns the number, date or flag in the child `name`, if there is one. Fails if that holds anything else.
     pub(crate) fn value<T: FromStr>(&self, name: &str) -> S3Result<Option<T>> {
         let parse = |child: &Self| {
@@ -135,10 +118,6 @@ impl Element {
         let children: String = self.children.iter().map(Self::to_xml).collect();
         element(&self.name, &(escape(&self.text) + &children))
     }
-}
-
-fn is_blank(text: &str) -> bool {
-    text.trim_ascii().is_empty()
 }
 
 /// Returns `text` in a form that a parser reads back as the same text.

@@ -3,27 +3,20 @@
 use std::net::IpAddr;
 use std::str::FromStr;
 
+use ipnet::IpNet;
+
 /// An IPv4 or IPv6 network. A network of one family never contains an address of the other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Network {
-    address: IpAddr,
-    /// The number of bits at the end of an address that may have any value.
-    host_bits: u32,
-}
+pub(crate) struct Network(IpNet);
 
 impl Network {
     pub(crate) fn contains(&self, address: IpAddr) -> bool {
-        let difference = match (self.address, address.to_canonical()) {
-            (IpAddr::V4(own), IpAddr::V4(other)) => u128::from(own.to_bits() ^ other.to_bits()),
-            (IpAddr::V6(own), IpAddr::V6(other)) => own.to_bits() ^ other.to_bits(),
-            _ => return false,
-        };
-        difference.unbounded_shr(self.host_bits) == 0
+        self.0.contains(&address.to_canonical())
     }
 
     /// Whether S3 counts a grant to this network as public, because it is larger than a /8 in IPv4 or a /32 in IPv6.
     pub(crate) fn is_broad(&self) -> bool {
-        self.host_bits > if self.address.is_ipv4() { 24 } else { 96 }
+        self.0.prefix_len() < if self.0.addr().is_ipv4() { 8 } else { 32 }
     }
 }
 
@@ -31,19 +24,17 @@ impl FromStr for Network {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let parse = || {
-            let mut parts = text.trim().splitn(2, '/');
-            let address: IpAddr = parts.next()?.parse().ok()?;
-            let bits: u32 = if address.is_ipv4() { 32 } else { 128 };
-            let host_bits = bits.checked_sub(parts.next().map_or(Ok(bits), str::parse).ok()?)?;
-            let address = if host_bits <= 32 {
-                address.to_canonical()
-            } else {
-                address
-            };
-            Some(Self { address, host_bits })
-        };
-        parse().ok_or_else(|| format!("{text:?} is not an IP address or a network such as 192.0.2.0/24"))
+        let network = text
+            .trim()
+            .parse()
+            .or_else(|_| text.trim().parse::<IpAddr>().map(IpNet::from));
+        let network =
+            network.map_err(|_| format!("{text:?} is not an IP address or a network such as 192.0.2.0/24"))?;
+        // IPv4 addresses that are written as IPv6 count as IPv4.
+        Ok(Self(match (network.addr().to_canonical(), network.prefix_len()) {
+            (address @ IpAddr::V4(_), prefix @ 96..) => IpNet::new_assert(address, prefix - 96),
+            _ => network,
+        }))
     }
 }
 

@@ -16,7 +16,7 @@ pub(super) const ATTRIBUTE: &str = "s3.import-baseline";
 pub(super) fn hash(value: &[u8]) -> String {
     match value {
         [] => String::new(),
-        _ => hex_simd::encode_to_string(digest::digest(&digest::SHA256, value), hex_simd::AsciiCase::Lower),
+        _ => gabion_protocol::keys::hex(digest::digest(&digest::SHA256, value).as_ref()),
     }
 }
 

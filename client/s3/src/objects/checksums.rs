@@ -5,12 +5,13 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use crc_fast::CrcAlgorithm;
+use gabion_protocol::keys::hex;
 use hyper::header::HeaderName;
 use hyper::{HeaderMap, StatusCode};
 use ring::digest;
 use s3s::checksum::ChecksumHasher;
 use s3s::crypto::{Checksum as _, Md5};
-use s3s::dto::{self, ChecksumType};
+use s3s::dto::ChecksumType;
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 
 use crate::documents::xml_output::Xml;
@@ -19,21 +20,6 @@ use crate::http::headers::{header, is_aws_chunked, value};
 use crate::objects::hashing::{Digest, HashThreads};
 
 const HEADER_PREFIX: &str = "x-amz-checksum-";
-
-/// Returns the field for an algorithm in one of the many structs of `s3s` that have a field for each.
-macro_rules! checksum_field {
-    ($of:expr, $algorithm:expr) => {
-        match $algorithm {
-            $crate::objects::checksums::Algorithm::Crc32 => &mut $of.checksum_crc32,
-            $crate::objects::checksums::Algorithm::Crc32c => &mut $of.checksum_crc32c,
-            $crate::objects::checksums::Algorithm::Crc64Nvme => &mut $of.checksum_crc64nvme,
-            $crate::objects::checksums::Algorithm::Sha1 => &mut $of.checksum_sha1,
-            $crate::objects::checksums::Algorithm::Sha256 => &mut $of.checksum_sha256,
-        }
-    };
-}
-
-pub(crate) use checksum_field;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Algorithm {
@@ -111,10 +97,17 @@ impl Algorithm {
     }
 
     fn finish(self, hasher: ChecksumHasher) -> Checksum {
-        let mut all: dto::Checksum = hasher.finalize();
+        let all = hasher.finalize();
+        let value = match self {
+            Self::Crc32 => all.checksum_crc32,
+            Self::Crc32c => all.checksum_crc32c,
+            Self::Crc64Nvme => all.checksum_crc64nvme,
+            Self::Sha1 => all.checksum_sha1,
+            Self::Sha256 => all.checksum_sha256,
+        };
         Checksum {
             algorithm: self,
-            value: checksum_field!(all, self).take().unwrap_or_default(),
+            value: value.unwrap_or_default(),
         }
     }
 }
@@ -327,10 +320,6 @@ impl Verifier {
     }
 }
 
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    hex_simd::encode_to_string(bytes, hex_simd::AsciiCase::Lower)
-}
-
 /// How the checksum of a multipart upload follows from those of its parts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Scheme {
@@ -407,7 +396,7 @@ pub(crate) fn join(parts: &[(Digests, u64)], scheme: Option<Scheme>) -> Option<D
 pub(crate) fn joined_etag<'a>(parts: impl ExactSizeIterator<Item = &'a str>) -> Option<String> {
     let (mut md5, count) = (Md5::new(), parts.len());
     for etag in parts {
-        md5.update(&hex_simd::decode_to_vec(etag).ok()?);
+        md5.update(&hex::decode(etag).ok()?);
     }
     Some(format!("{}-{count}", hex(&md5.finalize())))
 }

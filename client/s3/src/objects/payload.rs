@@ -9,7 +9,6 @@ use futures_util::{StreamExt as _, TryStreamExt as _};
 use gabion_client::{ChangeOptions, Client, CreateOptions, FileReader, FileWriter, FsPath, Metadata};
 use hyper::HeaderMap;
 use hyper::header::TRANSFER_ENCODING;
-use s3s::xml::Deserialize;
 use s3s::{S3Error, S3Result, s3_error};
 
 use crate::documents::xml_input;
@@ -234,16 +233,15 @@ impl Payload {
     }
 }
 
-/// Returns the XML document in the body of `request`, which is empty if there is none. The route of the request must announce it.
-pub(crate) async fn document(request: &Arc<Verified>) -> S3Result<Bytes> {
+/// Returns the element `root` in the body of `request`, if that has an element. The route of the request must announce a document.
+pub(crate) async fn document(request: &Arc<Verified>, root: &str) -> S3Result<Option<Element>> {
     let body = Payload::of_document(request, xml_input::BYTES_MAX, xml_input::too_long)?;
-    Ok(body.into_bytes().await?.0)
+    xml_input::parse(&body.into_bytes().await?.0, root)
 }
 
-/// Returns the parsed [`document`]. Fails if it is missing or malformed.
-pub(crate) async fn required_document<T: for<'xml> Deserialize<'xml>>(request: &Arc<Verified>) -> S3Result<T> {
-    let parsed = xml_input::parse(&document(request).await?)?;
-    parsed.ok_or_else(|| {
+/// As [`document`], but fails if there is none.
+pub(crate) async fn required_document(request: &Arc<Verified>, root: &str) -> S3Result<Element> {
+    document(request, root).await?.ok_or_else(|| {
         s3_error!(
             MissingRequestBodyError,
             "This operation needs an XML document in the request body."

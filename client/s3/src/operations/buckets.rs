@@ -10,11 +10,9 @@ use gabion_protocol::permissions::{NewEntry, NewMode};
 use gabion_protocol::process::wall_ms;
 use hyper::header::LOCATION;
 use hyper::{HeaderMap, StatusCode};
-use s3s::dto::CreateBucketConfiguration;
 use s3s::{HttpResponse, S3Result, s3_error};
 
 use crate::command::args::DEFAULT_REGION;
-use crate::documents::xml_input;
 use crate::documents::xml_output::Xml;
 use crate::documents::xml_tree::element;
 use crate::errors::from_cluster;
@@ -31,11 +29,11 @@ use crate::store::{self, Bucket, PRIVATE_MODE, uploads};
 const PAGE_BUCKETS_MAX: i32 = 10_000;
 
 pub(crate) async fn create(request: &Arc<Verified>) -> S3Result<HttpResponse> {
-    let (gateway, document) = (&request.gateway, payload::document(request).await?);
-    let asked = xml_input::parse::<CreateBucketConfiguration>(&document)?;
-    if let Some(region) = asked.as_ref().and_then(|asked| asked.location_constraint.as_ref())
+    let document = payload::document(request, "CreateBucketConfiguration").await?;
+    let (gateway, asked) = (&request.gateway, document.unwrap_or_default());
+    if let Some(region) = asked.word("LocationConstraint")?
         && gateway.is_region_fixed
-        && !["", &gateway.region].contains(&region.as_str())
+        && region != gateway.region
     {
         return Err(s3_error!(
             IllegalLocationConstraintException,
@@ -43,8 +41,7 @@ pub(crate) async fn create(request: &Arc<Verified>) -> S3Result<HttpResponse> {
             gateway.region
         ));
     }
-    let document = xml_input::simplify(&document)?;
-    let settings = configuration::initial_settings(&request.rights(), &request.headers, &document)?;
+    let settings = configuration::initial_settings(&request.rights(), &request.headers, asked.optional("Tags")?)?;
     let versioning = versioning::initial(request)?;
     create_directory(&gateway.store.bucket(&request.bucket)?, settings, versioning).await?;
     let location = value(format!("/{}", request.bucket))?;

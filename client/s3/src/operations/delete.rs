@@ -6,12 +6,15 @@ use futures_util::{StreamExt as _, stream};
 use gabion_client::versions::{Governance, VersionChange};
 use gabion_client::{AttributeChange, ChangeOptions, Error, ErrorCode, Metadata};
 use hyper::{HeaderMap, StatusCode};
-use s3s::dto::{Delete, ETag, ObjectIdentifier};
+use s3s::dto::Timestamp;
 use s3s::{HttpResponse, S3ErrorCode, S3Result, s3_error};
 
 use crate::access::policy::Action;
+use crate::documents::xml_input::malformed;
 use crate::documents::xml_output::Xml;
+use crate::documents::xml_tree::Element;
 use crate::errors::{self, from_cluster};
+use crate::http::headers::date;
 use crate::http::response;
 use crate::objects::conditions::Expected;
 use crate::objects::imported::NamedId;
@@ -161,17 +164,51 @@ async fn remove_empty_parents(object: &Object) -> S3Result {
     Ok(())
 }
 
+/// An object in the document of DeleteObjects.
+struct Listed {
+    key: String,
+    version_id: Option<String>,
+    etag: Option<String>,
+    size: Option<i64>,
+    modified: Option<Timestamp>,
+}
+
+impl Listed {
+    fn parse(object: &Element) -> S3Result<Self> {
+        object.allow_only(&["Key", "VersionId", "ETag", "Size", "LastModifiedTime"])?;
+        let time = |time: &Element| {
+            date(time.text()?.trim_ascii()).ok_or_else(|| malformed("a LastModifiedTime is not a date"))
+        };
+        Ok(Self {
+            key: object.required("Key")?.text()?.to_owned(),
+            version_id: object.word("VersionId")?.map(str::to_owned),
+            etag: object.etag()?.map(str::to_owned),
+            size: object.value("Size")?,
+            modified: object.optional("LastModifiedTime")?.map(time).transpose()?,
+        })
+    }
+}
+
 /// Deletes the objects that the document of `request` names, and reports the outcome for each.
 pub(crate) async fn delete_many(request: &Arc<Verified>) -> S3Result<HttpResponse> {
-    let input: Delete = payload::required_document(request).await?;
-    if !(1..=KEYS_MAX).contains(&input.objects.len()) {
+    let document = payload::required_document(request, "Delete").await?;
+    let is_quiet = match document.value::<String>("Quiet")?.as_deref() {
+        Some("true" | "1") => true,
+        Some("false" | "0") | None => false,
+        Some(_) => return Err(malformed("Quiet must be true or false")),
+    };
+    let listed = document
+        .all("Object")
+        .map(Listed::parse)
+        .collect::<S3Result<Vec<_>>>()?;
+    if !(1..=KEYS_MAX).contains(&listed.len()) {
         return Err(s3_error!(
             MalformedXML,
             "A delete request must list between 1 and {KEYS_MAX} keys."
         ));
     }
     request.locate_bucket()?.require().await?;
-    let mut outcomes: Vec<_> = stream::iter(input.objects)
+    let mut outcomes: Vec<_> = stream::iter(listed)
         .map(|named| async move { (delete_named(request, &named).await, named) })
         .buffered(IN_FLIGHT)
         .collect()
@@ -183,9 +220,9 @@ pub(crate) async fn delete_many(request: &Arc<Verified>) -> S3Result<HttpRespons
         }
     }
     let (mut deleted, mut errors) = (Vec::new(), Vec::new());
-    for (outcome, ObjectIdentifier { key, version_id, .. }) in outcomes {
+    for (outcome, Listed { key, version_id, .. }) in outcomes {
         match outcome {
-            Ok(_) if input.quiet == Some(true) => {}
+            Ok(_) if is_quiet => {}
             Ok(marker) => deleted.push(
                 Xml::default()
                     .optional("DeleteMarker", marker.map(|_| true))
@@ -206,7 +243,7 @@ pub(crate) async fn delete_many(request: &Arc<Verified>) -> S3Result<HttpRespons
     Ok(response::xml(&result.into_root("DeleteResult"), HeaderMap::new()))
 }
 
-async fn delete_named(request: &Verified, named: &ObjectIdentifier) -> S3Result<Option<NamedId>> {
+async fn delete_named(request: &Verified, named: &Listed) -> S3Result<Option<NamedId>> {
     if named.key.is_empty() {
         return Err(s3_error!(UserKeyMustBeSpecified, "A key cannot be empty."));
     }
@@ -215,9 +252,9 @@ async fn delete_named(request: &Verified, named: &ObjectIdentifier) -> S3Result<
     let check = |action| rights.check_object(action, key, version);
     check(Action::DeleteObject)?;
     let expected = Expected {
-        etags: named.e_tag.as_ref().map(ETag::value).filter(|etag| !etag.is_empty()),
+        etags: named.etag.as_deref(),
         size: named.size,
-        modified: named.last_modified_time.clone(),
+        modified: named.modified.clone(),
     };
     if expected.is_conditional() {
         check(Action::GetObject)?;

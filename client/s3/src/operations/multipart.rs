@@ -10,17 +10,18 @@ use gabion_protocol::checksum::RunningCrc;
 use gabion_protocol::process::wall_ms;
 use hyper::header::{ETAG, HeaderName};
 use hyper::{HeaderMap, StatusCode};
-use s3s::dto::{CompletedMultipartUpload, CompletedPart, ETag, Range};
+use s3s::dto::Range;
 use s3s::{HttpResponse, S3Error, S3ErrorCode, S3Result, s3_error};
 
 use crate::access::acl::Acl;
 use crate::documents::xml_input;
 use crate::documents::xml_output::Xml;
+use crate::documents::xml_tree::Element;
 use crate::errors::{from_cluster, precondition_failed};
 use crate::http::headers::{header, value};
 use crate::http::response;
 use crate::objects::attributes::{self, ORIGIN};
-use crate::objects::checksums::{self, Algorithm, Checksum, Digests, Scheme, checksum_field};
+use crate::objects::checksums::{self, Algorithm, Checksum, Digests, Scheme};
 use crate::objects::locks::Lock;
 use crate::objects::payload::{self, Payload};
 use crate::objects::{conditions, part_checksums, part_sizes};
@@ -198,16 +199,51 @@ pub(crate) async fn abort(request: &Verified) -> S3Result<HttpResponse> {
     }
 }
 
+/// A part in the document of CompleteMultipartUpload.
+struct ListedPart {
+    number: i32,
+    etag: String,
+    checksums: Vec<Checksum>,
+}
+
+impl ListedPart {
+    fn parse(part: &Element) -> S3Result<Self> {
+        let mut checksums = Vec::new();
+        for field in part
+            .children()
+            .iter()
+            .filter(|field| !["PartNumber", "ETag"].contains(&&*field.name))
+        {
+            let algorithm = field
+                .name
+                .strip_prefix("Checksum")
+                .and_then(|name| Algorithm::parse(name).ok());
+            let unknown = || xml_input::malformed(format_args!("Part cannot contain {}", field.name));
+            let (algorithm, value) = (algorithm.ok_or_else(unknown)?, field.text()?.trim_ascii().to_owned());
+            if !value.is_empty() {
+                checksums.push(Checksum { algorithm, value });
+            }
+        }
+        Ok(Self {
+            number: part.value("PartNumber")?.unwrap_or(0),
+            etag: part.etag()?.unwrap_or_default().to_owned(),
+            checksums,
+        })
+    }
+}
+
 /// Creates the object of an upload. A repeated request gets the same response as long as that object exists.
 pub(crate) async fn complete(request: &Arc<Verified>) -> S3Result<HttpResponse> {
-    let listed = xml_input::parse::<CompletedMultipartUpload>(&payload::document(request).await?)?;
-    let listed = listed
-        .ok_or_else(|| xml_input::malformed("it is empty"))?
-        .parts
-        .unwrap_or_default();
+    let listed = match payload::document(request, "CompleteMultipartUpload").await? {
+        Some(document) => document
+            .all("Part")
+            .map(ListedPart::parse)
+            .collect::<S3Result<Vec<_>>>()?,
+        None => return Err(xml_input::malformed("it is empty")),
+    };
     let Verified { headers, uri, .. } = &**request;
     let (object, id) = locate(request).await?;
-    let listed_etag = checksums::joined_etag(listed.iter().map(|part| part.e_tag.as_ref().map_or("", ETag::value)));
+    let listed_etag = checksums::joined_etag(listed.iter().map(|part| part.etag.as_str()));
     let (joined, upload) = match Upload::open(&object, &id).await {
         Ok(upload) => (Box::pin(join(&object, &upload, listed, request)).await, Some(upload)),
         Err(error) => (Err(error), None),
@@ -241,7 +277,7 @@ pub(crate) async fn complete(request: &Arc<Verified>) -> S3Result<HttpResponse> 
 async fn join(
     object: &Object,
     upload: &Upload<'_>,
-    listed: Vec<CompletedPart>,
+    listed: Vec<ListedPart>,
     request: &Verified,
 ) -> S3Result<(Metadata, Digests)> {
     let part_bytes_min = request.gateway.part_bytes_min;
@@ -328,14 +364,14 @@ struct Parts {
 }
 
 /// Returns the parts that a client has `listed`. Fails if they are out of order, or not the ones that are stored.
-async fn find_parts(upload: &Upload<'_>, listed: Vec<CompletedPart>) -> S3Result<Parts> {
+async fn find_parts(upload: &Upload<'_>, listed: Vec<ListedPart>) -> S3Result<Parts> {
     if listed.is_empty() {
         return Err(s3_error!(
             MalformedXML,
             "A multipart upload must have at least one part."
         ));
     }
-    if !listed.is_sorted_by(|left, right| left.part_number < right.part_number) {
+    if !listed.is_sorted_by(|left, right| left.number < right.number) {
         return Err(s3_error!(
             InvalidPartOrder,
             "Parts must be listed in ascending order, without duplicates."
@@ -343,8 +379,12 @@ async fn find_parts(upload: &Upload<'_>, listed: Vec<CompletedPart>) -> S3Result
     }
     let mut parts = Parts::default();
     let mut stored = pin!(upload.parts(0));
-    for mut part in listed {
-        let number = part.part_number.unwrap_or(0);
+    for ListedPart {
+        number,
+        etag,
+        checksums,
+    } in listed
+    {
         let file = loop {
             match stored.try_next().await? {
                 Some((found, _)) if found < number => {}
@@ -353,13 +393,7 @@ async fn find_parts(upload: &Upload<'_>, listed: Vec<CompletedPart>) -> S3Result
             }
         };
         let digests = attributes::digests(&file);
-        let has_checksums = Algorithm::ALL.into_iter().all(|algorithm| {
-            let sent = checksum_field!(part, algorithm)
-                .take()
-                .filter(|value| !value.is_empty());
-            sent.is_none_or(|value| digests.checksum == Some(Checksum { algorithm, value }))
-        });
-        if !has_checksums || part.e_tag.is_none_or(|etag| etag.value() != digests.etag) {
+        if etag != digests.etag || checksums.iter().any(|sent| Some(sent) != digests.checksum.as_ref()) {
             return Err(s3_error!(
                 InvalidPart,
                 "The ETag or checksum listed for part {number} does not match the uploaded part."

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use hyper::StatusCode;
-use s3s::dto::{Tag, Tagging};
+use s3s::dto::Tag;
 use s3s::{HttpResponse, S3Result};
 
 use crate::documents::xml_output::Xml;
 use crate::http::response;
 use crate::objects::{attributes, payload};
 use crate::pipeline::verified::Verified;
+use crate::settings;
 use crate::store::object_changes;
 
 pub(crate) async fn get(request: &Verified) -> S3Result<HttpResponse> {
@@ -21,8 +22,8 @@ pub(crate) async fn get(request: &Verified) -> S3Result<HttpResponse> {
 }
 
 pub(crate) async fn put(request: &Arc<Verified>) -> S3Result<HttpResponse> {
-    let tagging: Tagging = payload::required_document(request).await?;
-    replace(request, &tagging.tag_set).await
+    let tags = settings::tags(&payload::required_document(request, "Tagging").await?)?;
+    replace(request, &tags).await
 }
 
 pub(crate) async fn delete(request: &Verified) -> S3Result<HttpResponse> {

@@ -76,6 +76,6 @@ fn document_weight(headers: &HeaderMap) -> S3Result<u32> {
         None if headers.contains_key(TRANSFER_ENCODING) => xml_input::BYTES_MAX,
         None => 0,
     };
-    // The document is held as it was sent, as it is rewritten, and as it is parsed.
+    // The document is held as it was sent, and as a tree that is about twice as large.
     Ok(1 + (3 * length / REQUEST_BYTES) as u32)
 }

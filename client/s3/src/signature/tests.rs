@@ -1,6 +1,7 @@
 //! Checks version 4 against the examples in Amazon's documentation, and against the verifier of `s3s`.
 
 use bytes::Bytes;
+use gabion_protocol::keys::hex;
 use gabion_protocol::process::wall_ms;
 use hyper::header::HeaderName;
 use hyper::http::Extensions;
@@ -14,7 +15,6 @@ use s3s::{Body, S3Request, S3Response, S3Result};
 
 use super::version4::Claim;
 use crate::http::chunked::ChunkDecoder;
-use crate::objects::checksums::hex;
 
 const SECRET: &str = "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY";
 

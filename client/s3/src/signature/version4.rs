@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 
+use gabion_protocol::keys::{hex, unhex};
 use hyper::HeaderMap;
 use hyper::http::request::Parts;
 use jiff::civil::DateTime;
@@ -15,7 +16,6 @@ use s3s::{S3Error, S3Result, s3_error};
 
 use crate::http::headers::{self, header, parameters};
 use crate::http::normalize;
-use crate::objects::checksums::hex;
 
 /// Begins the `Authorization` header.
 pub(crate) const ALGORITHM: &str = "AWS4-HMAC-SHA256";
@@ -70,8 +70,8 @@ pub(crate) struct SigningKey(hmac::Key);
 impl SigningKey {
     /// Returns whether `signature` is that of `text`, in lower-case hexadecimal. The comparison takes constant time.
     pub(crate) fn has_signed(&self, text: &str, signature: &str) -> bool {
-        let tag = hex_simd::decode_to_vec(signature);
-        is_digest(signature) && tag.is_ok_and(|tag| hmac::verify(&self.0, text.as_bytes(), &tag).is_ok())
+        let tag = unhex::<32>(signature);
+        is_digest(signature) && tag.is_some_and(|tag| hmac::verify(&self.0, text.as_bytes(), &tag).is_ok())
     }
 }
 

@@ -502,7 +502,7 @@ pub(crate) fn random_hex<const BYTES: usize>() -> Result<String, Error> {
     let mut bytes = [0; BYTES];
     getrandom::fill(&mut bytes)
         .map_err(|error| Error::new(ErrorCode::Internal, format!("cannot generate random numbers: {error}")))?;
-    Ok(crate::objects::checksums::hex(&bytes))
+    Ok(gabion_protocol::keys::hex(&bytes))
 }
 
 /// Returns `None` in place of the errors that say that another client has changed, replaced or removed what a change relied on.

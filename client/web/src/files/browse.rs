@@ -1,5 +1,6 @@
 //! Reads one page of a folder, and the beginning of a text.
 
+use encoding_rs::{UTF_8, WINDOWS_1252};
 use futures_util::{StreamExt as _, stream};
 use gabion_client::{AttributeFilter, FsPath, Ino, Metadata, QuotaUse, Right};
 use gabion_protocol::messages::master::Computed;
@@ -142,20 +143,14 @@ impl Files {
     }
 }
 
-/// Reads UTF-8, UTF-16 with a byte order mark, or else Latin-1. The bytes may end in the middle of a character.
+/// Reads UTF-8, UTF-16 with a byte order mark, or else Windows-1252. The bytes may end in the middle of a character.
 fn decode(bytes: &[u8]) -> Option<String> {
-    let units = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        String::from_utf16_lossy(&Vec::from_iter(rest.as_chunks().0.iter().copied().map(unit)))
-    };
-    let text = match (bytes, str::from_utf8(bytes)) {
-        ([0xff, 0xfe, rest @ ..], _) => units(rest, u16::from_le_bytes),
-        ([0xfe, 0xff, rest @ ..], _) => units(rest, u16::from_be_bytes),
-        (_, Err(error)) if error.error_len().is_some() => bytes.iter().copied().map(char::from).collect(),
-        _ => String::from_utf8_lossy(bytes).into_owned(),
-    };
+    let is_latin = str::from_utf8(bytes).is_err_and(|error| error.error_len().is_some());
+    // A byte order mark overrides the encoding.
+    let (text, ..) = if is_latin { WINDOWS_1252 } else { UTF_8 }.decode(bytes);
     let is_binary =
         text.starts_with("%PDF-") || text.contains(|character| matches!(character, '\0'..='\x06' | '\x0e'..='\x19'));
-    (!is_binary).then_some(text)
+    (!is_binary).then(|| text.into_owned())
 }
 
 #[cfg(test)]

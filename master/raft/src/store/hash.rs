@@ -27,5 +27,5 @@ pub fn state_hash(view: &View) -> Result<String, RowsError> {
         feed(key)?;
         feed(value)
     })?;
-    Ok(hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect())
+    Ok(gabion_protocol::keys::hex(&hash.finalize()))
 }

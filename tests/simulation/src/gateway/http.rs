@@ -90,7 +90,7 @@ pub(super) fn elements(xml: &str, name: &str) -> Vec<String> {
 }
 
 fn hex(bytes: impl AsRef<[u8]>) -> String {
-    hex_simd::encode_to_string(bytes, hex_simd::AsciiCase::Lower)
+    gabion_protocol::keys::hex(bytes.as_ref())
 }
 
 fn sha256(bytes: &[u8]) -> String {

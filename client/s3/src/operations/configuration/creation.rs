@@ -11,9 +11,13 @@ use crate::errors;
 use crate::http::headers::header;
 use crate::settings::{Kind, Settings};
 
-/// Returns the documents for the ACL, the object ownership and the tags of a new bucket. The tags are in the `document` of
-/// the request. Fails if any of them is invalid, or `rights` do not allow it.
-pub(crate) fn initial_settings(rights: &Rights, headers: &HeaderMap, document: &[u8]) -> S3Result<Vec<(Kind, String)>> {
+/// Returns the documents for the ACL, the object ownership and the tags of a new bucket. Fails if any of them is invalid, or
+/// `rights` do not allow it.
+pub(crate) fn initial_settings(
+    rights: &Rights,
+    headers: &HeaderMap,
+    tags: Option<&Element>,
+) -> S3Result<Vec<(Kind, String)>> {
     let mut documents = Vec::new();
     if Acl::of_headers(headers)? == Acl::PublicRead {
         rights.check(Action::PutBucketAcl, Target::Bucket)?;
@@ -24,13 +28,7 @@ pub(crate) fn initial_settings(rights: &Rights, headers: &HeaderMap, document: &
     if let Some(ownership) = header(headers, "x-amz-object-ownership").filter(|name| !name.is_empty()) {
         documents.push((Kind::Ownership, Ownership::document(ownership)?));
     }
-    if document.len() as u64 > Kind::Tags.bytes_max() {
-        return Err(Kind::too_long(Kind::Tags.bytes_max()));
-    }
-    if !document.is_empty()
-        && let Some(tags) = Element::parse(document, "CreateBucketConfiguration")?.optional("Tags")?
-        && !tags.children().is_empty()
-    {
+    if let Some(tags) = tags.filter(|tags| !tags.children().is_empty()) {
         let set = element(
             "TagSet",
             &String::from_iter(tags.children().iter().map(Element::to_xml)),
