@@ -9,39 +9,19 @@ use gabion_client::procedures::parts::find_or_nothing;
 use gabion_client::terminal::{Failure, Tally};
 use gabion_client::{Entry, Error};
 use gabion_protocol::{ErrorCode, FsPath};
+use glob::Pattern;
 
 use crate::context::{Context, is_absent};
 
-/// Returns the pattern for [`matches()`] that a name in a path contains, or `None` if the name only matches itself.
-pub(crate) fn pattern_of(name: &str) -> Option<String> {
-    let name: Vec<char> = name.chars().collect();
-    let mut pattern = String::new();
-    let (mut at, mut is_pattern) = (0, false);
-    while let Some(c) = name.get(at) {
-        let end = match c {
-            '*' | '?' => at + 1,
-            '\\' if matches!(name.get(at + 1), Some('*' | '?' | '[' | '\\')) => at + 2,
-            // It matches itself whatever follows, and does not make the name a pattern.
-            '\\' => {
-                pattern.push('\\');
-                at += 1;
-                continue;
-            }
-            '[' if is_meant(&name[at + 1..]) => set(&name, at + 1, '\0').map_or(at + 1, |(_, end)| end),
-            _ => {
-                if *c == '[' {
-                    pattern.push('\\');
-                }
-                pattern.push(*c);
-                at += 1;
-                continue;
-            }
-        };
-        is_pattern = true;
-        pattern.extend(&name[at..end]);
-        at = end;
-    }
-    is_pattern.then_some(pattern)
+/// Returns the pattern that a name in a path contains, or `None` if the name only matches itself.
+pub(crate) fn pattern_of(name: &str) -> Option<Pattern> {
+    let (pattern, has_wildcards) = translate(name, is_meant);
+    has_wildcards.then_some(pattern)
+}
+
+/// Whether a pattern matches a whole text. Slashes are characters like others, and every pair of brackets is a set.
+pub(crate) fn matches(pattern: &str, text: &str) -> bool {
+    translate(pattern, |_| true).0.matches(text)
 }
 
 /// Whether a bracket before `inside` begins a set: with a range, with `!`, or with a wildcard that is to match itself.
@@ -56,65 +36,39 @@ fn is_meant(inside: &[char]) -> bool {
     }
 }
 
-/// Whether a pattern matches a whole text. Slashes are characters like others.
-pub(crate) fn matches(pattern: &str, text: &str) -> bool {
-    let (pattern, text): (Vec<char>, Vec<char>) = (pattern.chars().collect(), text.chars().collect());
-    let (mut at, mut seen) = (0, 0);
-    // Where to continue if the part after the last star does not match here. Earlier stars need no second try: what
-    // follows them was found as early as possible.
-    let mut star = None;
-    while seen < text.len() {
-        if pattern.get(at) == Some(&'*') {
-            at += 1;
-            star = Some((at, seen));
-        } else if let Some(next) = step(&pattern, at, text[seen]) {
-            (at, seen) = (next, seen + 1);
-        } else if let Some((after, from)) = star {
-            star = Some((after, from + 1));
-            (at, seen) = (after, from + 1);
-        } else {
-            return false;
-        }
-    }
-    pattern[at..].iter().all(|c| *c == '*')
-}
-
-/// Returns the position after the element at `at`, if that element matches the character `c`.
-fn step(pattern: &[char], at: usize, c: char) -> Option<usize> {
-    match pattern.get(at)? {
-        '?' => Some(at + 1),
-        '\\' => (pattern.get(at + 1).unwrap_or(&'\\') == &c).then_some((at + 2).min(pattern.len())),
-        '[' => match set(pattern, at + 1, c) {
-            Some((is_in, end)) => is_in.then_some(end),
-            // A bracket that is never closed matches itself.
-            None => (c == '[').then_some(at + 1),
-        },
-        other => (*other == c).then_some(at + 1),
-    }
-}
-
-/// Returns whether the set that begins at `at` contains the character `c`, and where the set ends. `None` if it does
-/// not end.
-fn set(pattern: &[char], at: usize, c: char) -> Option<(bool, usize)> {
-    let negated = matches!(pattern.get(at), Some('!' | '^'));
-    let first = at + usize::from(negated);
-    let mut at = first;
-    let mut is_in = false;
+/// Translates `text` for the `glob` crate, which has no backslash and refuses what a shell takes literally. `is_set` says whether
+/// a bracket begins a set, given what follows it. Also returns whether `text` has a wildcard, even an escaped one.
+fn translate(text: &str, is_set: fn(&[char]) -> bool) -> (Pattern, bool) {
+    let text = Vec::from_iter(text.chars());
+    let (mut pattern, mut rest, mut has_wildcards) = (String::new(), &text[..], false);
     loop {
-        let low = *pattern.get(at)?;
-        if low == ']' && at > first {
-            return Some((is_in != negated, at + 1));
-        }
-        let high = match (pattern.get(at + 1), pattern.get(at + 2)) {
-            (Some('-'), Some(high)) if *high != ']' => {
-                at += 2;
-                *high
-            }
-            _ => low,
+        let (piece, length) = match rest {
+            [] => return (Pattern::new(&pattern).expect("the translation is valid"), has_wildcards),
+            ['*', '*', ..] => (String::new(), 1),
+            [wildcard @ ('*' | '?'), ..] => (wildcard.to_string(), 1),
+            ['\\', literal, ..] => (Pattern::escape(&literal.to_string()), 2),
+            ['[', inside @ ..] if is_set(inside) => set(inside).unwrap_or_else(|| (Pattern::escape("["), 1)),
+            [literal, ..] => (Pattern::escape(&literal.to_string()), 1),
         };
-        is_in |= (low..=high).contains(&c);
-        at += 1;
+        has_wildcards |= matches!(
+            rest[..length],
+            ['*' | '?'] | ['\\', '*' | '?' | '[' | '\\'] | ['[', _, ..]
+        );
+        pattern += &piece;
+        rest = &rest[length..];
     }
+}
+
+/// Translates the set whose opening bracket precedes `inside`, and returns its length too. Returns `None` if it does not end.
+fn set(inside: &[char]) -> Option<(String, usize)> {
+    let (negation, members) = match inside {
+        ['!' | '^', members @ ..] => ("!", members),
+        members => ("", members),
+    };
+    // The first member may be a closing bracket.
+    let end = 1 + members.iter().skip(1).position(|member| *member == ']')?;
+    let members = String::from_iter(&members[..end]);
+    Some((format!("[{negation}{members}]"), negation.len() + end + 2))
 }
 
 /// Returns the paths that the arguments `paths` name. If an argument is a pattern, and not the path of something
@@ -185,13 +139,13 @@ pub(crate) async fn expand_one(context: &Context, path: &FsPath) -> Result<Vec<F
 async fn children(
     context: &Context,
     directory: &FsPath,
-    pattern: &str,
+    pattern: &Pattern,
     is_last: bool,
     found: &mut Vec<FsPath>,
 ) -> Result<(), Error> {
     let mut take = |entry: Entry| {
-        let hidden = entry.name.starts_with('.') && !pattern.starts_with('.');
-        if !hidden && (is_last || !entry.is_file()) && matches(pattern, &entry.name) {
+        let hidden = entry.name.starts_with('.') && !pattern.as_str().starts_with('.');
+        if !hidden && (is_last || !entry.is_file()) && pattern.matches(&entry.name) {
             found.push(directory.join(&entry.name)?);
         }
         Ok(())
@@ -262,9 +216,8 @@ mod tests {
             ("my\\ log*", &["my log.1"], &["my\\ log.1"]),
         ] {
             let pattern = pattern_of(name).unwrap_or_else(|| panic!("{name} is a pattern"));
-            yes.iter()
-                .for_each(|yes| assert!(matches(&pattern, yes), "{name} {yes}"));
-            no.iter().for_each(|no| assert!(!matches(&pattern, no), "{name} {no}"));
+            yes.iter().for_each(|yes| assert!(pattern.matches(yes), "{name} {yes}"));
+            no.iter().for_each(|no| assert!(!pattern.matches(no), "{name} {no}"));
         }
     }
 
@@ -289,7 +242,7 @@ mod tests {
         fn any_pattern_gives_an_answer(pattern in ".{0,20}", name in ".{0,20}") {
             let _ = matches(&pattern, &name);
             if let Some(pattern) = pattern_of(&pattern) {
-                let _ = matches(&pattern, &name);
+                let _ = pattern.matches(&name);
             }
         }
     }

@@ -32,40 +32,30 @@ const MODIFIERS: &str = "/!+-Cenprswx";
 /// # Errors
 /// The number of the first line that is wrong, and why.
 pub(super) fn parse(bytes: &[u8]) -> Result<Vec<Rule>, String> {
-    let decoded = match bytes {
-        [0xff, 0xfe, rest @ ..] => Some(from_utf16(rest, u16::from_le_bytes)?),
-        [0xfe, 0xff, rest @ ..] => Some(from_utf16(rest, u16::from_be_bytes)?),
-        _ => None,
-    };
-    let bytes = decoded.as_ref().map_or(bytes, String::as_bytes);
-    if bytes.contains(&0) {
+    // Comments may have any encoding.
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    if text.contains('\0') {
         return Err("it contains NUL bytes; save it as UTF-8 text, with one pattern per line".to_owned());
     }
     // A line ends in LF, CR LF or CR.
-    let lines = bytes.split(|byte| *byte == b'\n');
-    let lines = lines.flat_map(|line| line.strip_suffix(b"\r").unwrap_or(line).split(|byte| *byte == b'\r'));
+    let lines = text.lines().flat_map(|line| line.split('\r'));
     let mut rules = Vec::new();
     for (number, line) in (1..).zip(lines) {
-        rules.extend(parse_line(line).map_err(|why| format!("line {number}: {why}"))?);
+        rules.extend(parse_line(line, is_malformed).map_err(|why| format!("line {number}: {why}"))?);
     }
     Ok(rules)
 }
 
-fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
-    let (pairs, rest) = bytes.as_chunks();
-    let text = char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<String, _>>();
-    let text = text.ok().filter(|_| rest.is_empty());
-    text.ok_or_else(|| "it starts with a UTF-16 byte order mark but is not valid UTF-16; save it as UTF-8".to_owned())
-}
-
-fn parse_line(line: &[u8]) -> Result<Vec<Rule>, String> {
+/// Parses one line. If the file `is_malformed`, a replacement character stands for bytes that could not be decoded.
+fn parse_line(line: &str, is_malformed: bool) -> Result<Vec<Rule>, String> {
     // Files that were concatenated have such a mark on later lines too.
-    let line = line.strip_prefix(BYTE_ORDER_MARK.as_bytes()).unwrap_or(line);
-    if matches!(line.trim_ascii_start(), [b'#' | b';', ..]) {
+    let whole = line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line);
+    if whole.trim_ascii_start().starts_with(['#', ';']) {
         return Ok(Vec::new());
     }
-    let whole =
-        std::str::from_utf8(line).map_err(|_| "the line is not valid UTF-8; save the file as UTF-8".to_owned())?;
+    if is_malformed && whole.contains(char::REPLACEMENT_CHARACTER) {
+        return Err("the line is not valid UTF-8 or UTF-16; save it as UTF-8".to_owned());
+    }
     // DOS ends a text file with Ctrl-Z.
     let trimmed = whole.trim_end_matches(|c: char| c.is_whitespace() || c == '\x1a');
     if trimmed.is_empty() {

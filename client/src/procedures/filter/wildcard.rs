@@ -2,27 +2,22 @@
 //!
 //! As in rsync, they match bytes and not characters. Only `**` and a slash itself match a slash.
 
-/// One element of a pattern.
-#[derive(Debug, Clone, PartialEq, Eq)]
-enum Token {
-    Byte(u8),
-    /// One byte. `members` has a bit for each ASCII character.
-    Set {
-        members: u128,
-        is_negated: bool,
-    },
-    Star,
-    DoubleStar,
-}
+use gix_glob::wildmatch::Mode;
 
-/// A parsed pattern.
+/// The most stars in a pattern. This bounds the number of alternatives, and the depth to which `gix_glob` recurses.
+const STARS_MAX: usize = 16;
+const CLASSES: [&str; 12] = [
+    "alnum", "alpha", "blank", "cntrl", "digit", "graph", "lower", "print", "punct", "space", "upper", "xdigit",
+];
+
+/// A pattern, as alternatives in Git's syntax.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Wildcard(Vec<Token>);
+pub(super) struct Wildcard(Vec<String>);
 
 impl Wildcard {
-    /// Returns the pattern that matches only `text`.
+    /// Returns the pattern that matches only `text`, which has no wildcards.
     pub(super) fn literal(text: &str) -> Self {
-        Self(text.bytes().map(Token::Byte).collect())
+        Self(vec![text.replace('\\', r"\\")])
     }
 
     /// Parses `text`.
@@ -30,149 +25,79 @@ impl Wildcard {
     /// # Errors
     /// The reason why `text` is malformed. rsync accepts such a pattern, and silently matches nothing or something else.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
-        let (mut tokens, mut rest) = (Vec::new(), text.as_bytes());
-        loop {
-            let token;
-            (token, rest) = match rest {
-                [] => return Ok(Self(tokens)),
-                [b'\\'] => {
-                    return Err(
-                        r"it ends with a backslash; use `/` to separate directories, or `\\` to match a backslash"
-                            .to_owned(),
-                    );
-                }
-                [b'\\', byte, rest @ ..] => (Token::Byte(*byte), rest),
-                [b'*', b'*', ..] => {
-                    let stars = rest.iter().take_while(|byte| **byte == b'*').count();
-                    (Token::DoubleStar, &rest[stars..])
-                }
-                [b'*', rest @ ..] => (Token::Star, rest),
-                [b'?', rest @ ..] => {
-                    let any = Token::Set {
-                        members: 0,
-                        is_negated: true,
-                    };
-                    (any, rest)
-                }
-                [b'[', b'!' | b'^', rest @ ..] => set(rest, true)?,
-                [b'[', rest @ ..] => set(rest, false)?,
-                [byte, rest @ ..] => (Token::Byte(*byte), rest),
-            };
-            tokens.push(token);
+        if text.matches('*').count() > STARS_MAX {
+            return Err(format!("it has more than {STARS_MAX} stars"));
         }
+        let (mut alternatives, mut rest) = (vec![String::new()], text);
+        while !rest.is_empty() {
+            let token;
+            (token, rest) = split_token(rest)?;
+            if token.starts_with("**") {
+                // For Git, `**` must be a whole name, and may stand for no directory at all.
+                let both = |start: &String| [format!("{start}*"), format!("{start}*/**/*")];
+                alternatives = alternatives.iter().flat_map(both).collect();
+            } else {
+                alternatives.iter_mut().for_each(|start| start.push_str(&token));
+            }
+        }
+        Ok(Self(alternatives))
     }
 
     /// Whether the pattern matches all of `path`.
     pub(super) fn matches(&self, path: &[u8]) -> bool {
-        let (mut at, mut seen) = (0, 0);
-        // Where to continue if the part after the last star does not match here, and the same for the last double star.
-        // Earlier ones need no second try: what follows them was found as early as possible.
-        let (mut star, mut double) = (None, None);
-        while let Some(&byte) = path.get(seen) {
-            let is_match = match self.0.get(at) {
-                Some(Token::Star) => {
-                    at += 1;
-                    star = Some((at, seen));
-                    continue;
-                }
-                Some(Token::DoubleStar) => {
-                    at += 1;
-                    (star, double) = (None, Some((at, seen)));
-                    continue;
-                }
-                Some(Token::Byte(wanted)) => byte == *wanted,
-                Some(Token::Set { members, is_negated }) => byte != b'/' && (members & bit(byte) != 0) != *is_negated,
-                None => false,
-            };
-            if is_match {
-                (at, seen) = (at + 1, seen + 1);
-            } else if let Some((after, from)) = star.filter(|(_, from)| path[*from] != b'/') {
-                star = Some((after, from + 1));
-                (at, seen) = (after, from + 1);
-            } else if let Some((after, from)) = double {
-                (star, double) = (None, Some((after, from + 1)));
-                (at, seen) = (after, from + 1);
-            } else {
-                return false;
-            }
-        }
-        let mut rest = self.0[at..].iter();
-        rest.all(|token| matches!(token, Token::Star | Token::DoubleStar))
+        let matches =
+            |pattern: &String| gix_glob::wildmatch(pattern.as_str().into(), path.into(), Mode::NO_MATCH_SLASH_LITERAL);
+        self.0.iter().any(matches)
     }
 }
 
-/// Returns the bit of an ASCII character, and 0 for other bytes.
-fn bit(byte: u8) -> u128 {
-    1u128.checked_shl(byte.into()).unwrap_or(0)
-}
-
-/// Parses a set, of which `text` follows the opening bracket. Returns it with the text after its closing bracket.
-fn set(mut text: &[u8], is_negated: bool) -> Result<(Token, &[u8]), String> {
-    let mut members = 0;
-    // The member before, if it can begin a range.
-    let mut low = None;
-    loop {
-        if let Some((name, rest)) = class_name(text) {
-            members |= class(name)?;
-            (low, text) = (None, rest);
-        } else if let (Some(first), [b'-', next, ..]) = (low, text)
-            && *next != b']'
-        {
-            let (last, rest) = member(&text[1..])?;
-            members |= (first..=last).map(bit).sum::<u128>();
-            (low, text) = (None, rest);
-        } else {
-            let (byte, rest) = member(text)?;
-            members |= bit(byte);
-            (low, text) = (Some(byte), rest);
+/// Splits a character, an escape, a run of stars or a set from the beginning of `text`.
+fn split_token(text: &str) -> Result<(String, &str), String> {
+    let mut characters = text.chars();
+    let rest = match characters.next() {
+        Some('[') => return split_set(characters.as_str()),
+        Some('*') => text.trim_start_matches('*'),
+        Some('\\') if characters.next().is_none() => {
+            return Err(
+                r"it ends with a backslash; use `/` to separate directories, or `\\` to match a backslash".into(),
+            );
         }
-        if let Some(rest) = text.strip_prefix(b"]") {
-            return Ok((Token::Set { members, is_negated }, rest));
-        }
-    }
-}
-
-/// Splits the next member of a set from `text`.
-fn member(text: &[u8]) -> Result<(u8, &[u8]), String> {
-    match text.strip_prefix(b"\\").unwrap_or(text).split_first() {
-        None => Err(r"it has a `[` with no closing `]`; use `\[` to match a literal bracket".to_owned()),
-        Some((byte, rest)) if byte.is_ascii() => Ok((*byte, rest)),
-        Some(_) => Err(
-            r"`[…]` can contain only ASCII characters; use separate patterns, or `\[` for a literal bracket".to_owned(),
-        ),
-    }
-}
-
-/// Splits `[:name:]` from the beginning of `text`.
-fn class_name(text: &[u8]) -> Option<(&[u8], &[u8])> {
-    let text = text.strip_prefix(b"[:")?;
-    let end = text.iter().position(|byte| *byte == b']')?;
-    Some((text[..end].strip_suffix(b":")?, &text[end + 1..]))
-}
-
-/// Returns the members of a named class.
-fn class(name: &[u8]) -> Result<u128, String> {
-    let has: fn(&u8) -> bool = match name {
-        b"alnum" => u8::is_ascii_alphanumeric,
-        b"alpha" => u8::is_ascii_alphabetic,
-        b"blank" => |byte| b" \t".contains(byte),
-        b"cntrl" => u8::is_ascii_control,
-        b"digit" => u8::is_ascii_digit,
-        b"graph" => u8::is_ascii_graphic,
-        b"lower" => u8::is_ascii_lowercase,
-        b"print" => |byte| (b' '..=b'~').contains(byte),
-        b"punct" => u8::is_ascii_punctuation,
-        b"space" => |byte| b" \t\n\x0b\x0c\r".contains(byte),
-        b"upper" => u8::is_ascii_uppercase,
-        b"xdigit" => u8::is_ascii_hexdigit,
-        _ => {
-            return Err(format!(
-                "`[:{}:]` is not a character class",
-                String::from_utf8_lossy(name)
-            ));
-        }
+        _ => characters.as_str(),
     };
-    Ok((0..128).filter(has).map(bit).sum())
+    Ok((text[..text.len() - rest.len()].to_owned(), rest))
+}
+
+/// Splits a set from the `text` after its opening bracket, and spells it so that `gix_glob` reads it as rsync does.
+fn split_set(text: &str) -> Result<(String, &str), String> {
+    let mut rest = text.strip_prefix(['!', '^']).unwrap_or(text);
+    let mut set = format!("[{}", &text[..text.len() - rest.len()]);
+    loop {
+        let class = rest
+            .split_once(']')
+            .and_then(|(class, _)| class.strip_prefix("[:")?.strip_suffix(':'));
+        let length = match (class, rest.strip_prefix('\\').unwrap_or(rest).chars().next()) {
+            (Some(name), _) if CLASSES.contains(&name) => name.len() + "[::]".len(),
+            (Some(name), _) => return Err(format!("`[:{name}:]` is not a character class")),
+            (_, Some(member)) if member.is_ascii() => 1 + usize::from(rest.starts_with('\\')),
+            (_, Some(_)) => {
+                return Err(
+                    r"`[…]` can contain only ASCII characters; use separate patterns, or `\[` for a literal bracket"
+                        .into(),
+                );
+            }
+            (_, None) => return Err(r"it has a `[` with no closing `]`; use `\[` to match a literal bracket".into()),
+        };
+        set += match &rest[..length] {
+            "[" => r"\[",
+            "[:space:]" => " - \t-\r",
+            "[:blank:]" => " - \t-\t",
+            member => member,
+        };
+        rest = &rest[length..];
+        if let Some(after) = rest.strip_prefix(']') {
+            return Ok((set + "]", after));
+        }
+    }
 }
 
 #[cfg(test)]
@@ -195,6 +120,16 @@ mod tests {
             }
             _ => false,
         }
+    }
+
+    #[test]
+    fn the_classes_of_whitespace_are_those_of_posix() {
+        let members = |class| {
+            let pattern = Wildcard::parse(class).unwrap();
+            Vec::from_iter((1..=u8::MAX).filter(|byte| pattern.matches(&[*byte])))
+        };
+        assert_eq!(members("[[:space:]]"), b"\t\n\x0b\x0c\r ");
+        assert_eq!(members("[[:blank:]]"), b"\t ");
     }
 
     proptest! {
