@@ -4,6 +4,8 @@ use std::io::Write as _;
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use procfs_core::FromRead as _;
+use procfs_core::process::{Stat, StatM};
 use rustix::fs::{Mode, OFlags};
 
 /// CPU time and memory that one process uses.
@@ -17,16 +19,10 @@ pub(crate) struct Usage {
 
 /// Returns what the process `pid` has used so far.
 pub(crate) fn usage(pid: u32) -> Result<Usage> {
-    let stat =
-        std::fs::read_to_string(format!("/proc/{pid}/stat")).with_context(|| format!("process {pid} has exited"))?;
-    // The command name may contain spaces, so fields are counted after its closing parenthesis.
-    let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or("").split_whitespace().collect();
-    let number = |field: Option<&str>| field.and_then(|text| text.parse::<u64>().ok()).unwrap_or(0);
-    let ticks = |index: usize| number(fields.get(index).copied()) as f64;
-    let statm = std::fs::read_to_string(format!("/proc/{pid}/statm"))?;
-    let pages = number(statm.split_whitespace().nth(1));
+    let stat = Stat::from_file(format!("/proc/{pid}/stat")).with_context(|| format!("process {pid} has exited"))?;
+    let pages = StatM::from_file(format!("/proc/{pid}/statm"))?.resident;
     Ok(Usage {
-        cpu_seconds: (ticks(11) + ticks(12)) / rustix::param::clock_ticks_per_second() as f64,
+        cpu_seconds: (stat.utime + stat.stime) as f64 / rustix::param::clock_ticks_per_second() as f64,
         resident_bytes: pages * rustix::param::page_size() as u64,
     })
 }

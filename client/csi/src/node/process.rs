@@ -6,6 +6,8 @@ use std::time::Instant;
 
 use gabion_client::ErrorCode;
 use gabion_protocol::output::note;
+use procfs_core::FromRead as _;
+use procfs_core::process::Stat;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, ChildStderr, Command};
@@ -57,8 +59,8 @@ impl MountProcess {
         let stat = self
             .child
             .id()
-            .and_then(|id| std::fs::read_to_string(format!("/proc/{id}/stat")).ok());
-        matches!(*self.phase.borrow(), Phase::Ended(_)) || stat.is_some_and(|stat| stat.contains(") Z "))
+            .and_then(|id| Stat::from_file(format!("/proc/{id}/stat")).ok());
+        matches!(*self.phase.borrow(), Phase::Ended(_)) || stat.is_some_and(|stat| stat.state == 'Z')
     }
 
     /// Returns whether the process has exited because the cluster refuses the volume's key or lacks its directory.

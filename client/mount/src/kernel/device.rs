@@ -13,6 +13,8 @@ use std::time::Duration;
 use fuser::{Config, Filesystem, Notifier, Session};
 use nix::errno::Errno;
 use nix::libc;
+use procfs_core::FromRead as _;
+use procfs_core::process::Status;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -134,26 +136,17 @@ impl Descriptor {
 /// that it waits for.
 pub(crate) fn is_killed(process: impl AsFd) -> bool {
     let process = Path::new("/proc/self/fd").join(process.as_fd().as_raw_fd().to_string());
-    let status = std::fs::read_to_string(process.join("status")).unwrap_or_default();
-    field(&status, "State:") == Some("(zombie)") && readers(&process).is_ok_and(|readers| readers.is_empty())
+    Status::from_file(process.join("status")).is_ok_and(|status| status.state.starts_with('Z'))
+        && readers(&process).is_ok_and(|readers| readers.is_empty())
 }
 
 /// Returns the ids of the threads of `process` that read requests.
 fn readers(process: &Path) -> io::Result<Vec<u32>> {
     let threads = process.join("task").read_dir()?;
     let readers = threads.filter_map(|thread| {
-        let status = std::fs::read_to_string(thread.ok()?.path().join("status")).ok()?;
-        field(&status, "Name:")?.strip_prefix("fuser-")?;
-        field(&status, "NSpid:")
-            .or_else(|| field(&status, "Pid:"))?
-            .parse()
-            .ok()
+        let status = Status::from_file(thread.ok()?.path().join("status")).ok()?;
+        let id = status.nspid.and_then(|mut ids| ids.pop()).unwrap_or(status.pid);
+        status.name.starts_with("fuser-").then(|| id.cast_unsigned())
     });
     Ok(readers.collect())
-}
-
-/// Returns the last word of the line that begins with `name`.
-fn field<'a>(status: &'a str, name: &str) -> Option<&'a str> {
-    let line = status.lines().find_map(|line| line.strip_prefix(name))?;
-    line.split_whitespace().next_back()
 }

@@ -8,7 +8,9 @@
 
 use std::time::Duration;
 
-use crate::kernel::callers::read_proc;
+use procfs_core::process::Status;
+
+use crate::kernel::callers::parse_proc;
 use crate::posix::errors::{Errno, Result};
 
 /// Time between two looks at a thread that was interrupted. A healthy cluster answers before the first.
@@ -32,8 +34,11 @@ pub(crate) async fn killable<T>(
         interrupted.await;
         loop {
             tokio::time::sleep(LOOK).await;
-            let status = read_proc(thread, "status").await;
-            if status.map_or_else(|| began.elapsed() >= UNKNOWN_SIGNAL_GRACE, |status| is_dying(&status)) {
+            let status = parse_proc::<Status>(thread, "status").await;
+            if status.map_or_else(
+                || began.elapsed() >= UNKNOWN_SIGNAL_GRACE,
+                |status| status.sigpnd & KILL != 0,
+            ) {
                 return;
             }
         }
@@ -67,9 +72,4 @@ pub(crate) async fn limited<T>(wait: Duration, work: impl Future<Output = Result
         tracing::warn!(?limit, "request timed out");
         Err(Errno::EIO)
     })
-}
-
-fn is_dying(status: &str) -> bool {
-    let pending = status.lines().find_map(|line| line.strip_prefix("SigPnd:"));
-    pending.is_some_and(|set| u64::from_str_radix(set.trim(), 16).is_ok_and(|set| set & KILL != 0))
 }

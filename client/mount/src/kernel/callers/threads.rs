@@ -4,6 +4,8 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use nix::libc::c_long;
+use procfs_core::FromRead;
+use procfs_core::process::{Stat, Status};
 
 /// The pause between two looks at a thread that waits for a processor.
 const SCHEDULING_PAUSE: Duration = Duration::from_millis(2);
@@ -52,31 +54,24 @@ impl SystemCall {
 pub(crate) async fn until_scheduled(thread: u32) {
     let file = format!("task/{thread}/stat");
     let mut first = None;
-    while let Some(ticks) = read_proc(Some(thread), &file)
-        .await
-        .as_deref()
-        .and_then(ticks_if_runnable)
-        && *first.get_or_insert(ticks) == ticks
+    while let Some(stat) = parse_proc::<Stat>(Some(thread), &file).await
+        && stat.state == 'R'
+        && *first.get_or_insert(stat.utime + stat.stime) == stat.utime + stat.stime
     {
         tokio::time::sleep(SCHEDULING_PAUSE).await;
     }
 }
 
-/// Returns the processor time in a thread's `stat` file, unless the thread is asleep.
-fn ticks_if_runnable(stat: &str) -> Option<u64> {
-    // The program's name comes first, and can contain any character.
-    let fields: Vec<_> = stat.rsplit_once(')')?.1.split_whitespace().collect();
-    let times = fields.get(11..13).filter(|_| fields[0] == "R")?;
-    times.iter().map(|ticks| ticks.parse::<u64>().ok()).sum()
+/// Parses a `file` about `thread` from `/proc`, unless the mount cannot see that thread.
+pub(crate) async fn parse_proc<T: FromRead>(thread: Option<u32>, file: &str) -> Option<T> {
+    T::from_read(read_proc(thread, file).await?.as_bytes()).ok()
 }
 
 /// Returns a `file` about `thread` from `/proc`, unless the mount cannot see that thread.
-pub(crate) async fn read_proc(thread: Option<u32>, file: &str) -> Option<String> {
+async fn read_proc(thread: Option<u32>, file: &str) -> Option<String> {
     // Requests number threads as our own PID namespace does. The `/proc` of an outer namespace lists several ids.
     static IS_OWN_PROC: LazyLock<bool> = LazyLock::new(|| {
-        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-        let ids = status.lines().find_map(|line| line.strip_prefix("NSpid:"));
-        ids.is_some_and(|ids| ids.split_whitespace().count() == 1)
+        Status::from_file("/proc/self/status").is_ok_and(|status| status.nspid.is_some_and(|ids| ids.len() == 1))
     });
     let path = format!("/proc/{}/{file}", thread.filter(|_| *IS_OWN_PROC)?);
     Some(String::from_utf8_lossy(&tokio::fs::read(path).await.ok()?).into_owned())
@@ -91,11 +86,5 @@ mod tests {
         let call = SystemCall::parse("328 0x3 0x7f00 0x1 0x0 0x0 0x10 0x7ffc 0x7f12\n").unwrap();
         assert_eq!((call.number, call.arguments), (328, [3, 0x7f00, 1, 0, 0, 0x10]));
         assert_eq!(SystemCall::parse("-1 0x7ffc 0x7f12\n"), None);
-    }
-
-    #[test]
-    fn only_a_runnable_thread_can_be_waiting_for_a_processor() {
-        let ticks = |state| ticks_if_runnable(&format!("7 (a) R (b) {state} 1 7 7 0 -1 4194304 90 0 0 0 30 12 0 0 20"));
-        assert_eq!(["R", "S", "D"].map(ticks), [Some(42), None, None]);
     }
 }

@@ -7,6 +7,8 @@ use std::ffi::CString;
 use std::time::Duration;
 
 use nix::unistd::{Gid, Uid, User, getgrouplist};
+use procfs_core::FromRead as _;
+use procfs_core::process::Status;
 
 use crate::kernel::callers::Caller;
 
@@ -21,7 +23,7 @@ pub(crate) async fn keeps_setgid(caller: Caller, own_group: Option<u32>, group: 
     }
     let status = caller
         .thread
-        .and_then(|thread| std::fs::read_to_string(format!("/proc/{thread}/status")).ok());
+        .and_then(|thread| Status::from_file(format!("/proc/{thread}/status")).ok());
     // With ID mapping, the kernel does not name the user.
     let user = own_group.map(|_| caller.user);
     // Anybody can have all capabilities in a user namespace of their own. With ID mapping, the mount is meant for such namespaces.
@@ -30,8 +32,9 @@ pub(crate) async fn keeps_setgid(caller: Caller, own_group: Option<u32>, group: 
         || caller
             .thread
             .is_some_and(|thread| namespace(&thread.to_string()) == namespace("self"));
-    if let Some(keeps) = status.and_then(|status| by_status(&status, (user, trusts_capabilities), group)) {
-        return keeps;
+    if let Some(status) = status.filter(|status| user.is_none_or(|user| user == status.fuid)) {
+        let is_privileged = status.capeff & (1 << CAP_FSETID) != 0;
+        return is_privileged && trusts_capabilities || status.groups.contains(&group);
     }
     // The kernel's NFS server acts for a user without showing that.
     let by_account = move || {
@@ -47,21 +50,4 @@ pub(crate) async fn keeps_setgid(caller: Caller, own_group: Option<u32>, group: 
             tokio::time::timeout(TIMEOUT, tokio::task::spawn_blocking(by_account)).await,
             Ok(Ok(Some(true)))
         )
-}
-
-/// Answers from the `status` of a thread in `/proc`, unless that does not act as `user`.
-fn by_status(status: &str, (user, trusts_capabilities): (Option<u32>, bool), group: u32) -> Option<bool> {
-    let field = |name| {
-        Some(
-            status
-                .lines()
-                .find_map(|line| line.strip_prefix(name))?
-                .split_whitespace(),
-        )
-    };
-    let shown_user = field("Uid:")?.next_back()?.parse::<u32>().ok()?;
-    let is_privileged = u64::from_str_radix(field("CapEff:")?.next()?, 16).ok()? >> CAP_FSETID & 1 == 1;
-    let is_member = field("Groups:")?.any(|member| member.parse() == Ok(group));
-    user.is_none_or(|user| user == shown_user)
-        .then_some(is_privileged && trusts_capabilities || is_member)
 }
