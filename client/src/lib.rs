@@ -105,8 +105,6 @@ pub use api::admin::{CompactionStatus, Operator, ScrubStarted, StateExport, Stor
 pub use api::buffered;
 pub use api::builder::ClientBuilder;
 pub use api::client::{Client, Removed};
-#[allow(deprecated, reason = "programs that use them get the warning")]
-pub use api::deprecated::{LinkTold, Merges, Resumed, Verdict};
 pub use api::file::File;
 #[doc(hidden)]
 pub use api::mount::channel::{Channel, ChannelOptions};

@@ -5,7 +5,6 @@ pub mod buffered;
 pub(crate) mod builder;
 pub(crate) mod client;
 mod clock;
-pub(crate) mod deprecated;
 pub(crate) mod file;
 pub(crate) mod mount;
 pub(crate) mod namespace;

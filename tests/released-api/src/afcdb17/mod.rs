@@ -1,9 +1,0 @@
-//! What release afcdb17 (0.2.0) added to `gabion-client`. It added nothing to `gabion-object-store`.
-//!
-//! The lists were made from the sources of that release. They leave out items that are marked `#[doc(hidden)]`.
-
-pub mod calls;
-pub mod health;
-pub mod traits;
-pub mod unnamed;
-pub mod values;
