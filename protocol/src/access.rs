@@ -50,7 +50,7 @@ pub struct DirectoryGrant {
 }
 
 /// Returns the path on which a `read` grant gives a key the *history* of `directory`: what it held in the snapshots and the old
-/// versions of the directories above it. This needs [`crate::Feature::TreeRestores`] **[format]**.
+/// versions of the directories above it **[format]**.
 ///
 /// # Errors
 /// [`PathError`] if that path is too long.

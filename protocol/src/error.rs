@@ -1,10 +1,9 @@
 //! Errors that travel between processes: a code, what failed and why, what was tried, and what the caller should do.
 //!
 //! Programs branch on [`ErrorCode`] and [`Action`], never on text. Codes are numbered by position and only ever
-//! appended. [`Action`] never changes, so a peer that does not know a code still knows what to do. See [`compatibility`]
-//! for how codes reach peers of other releases.
+//! appended. [`Action`] never changes, so a peer that does not know a code still knows what to do.
 
-pub(crate) mod compatibility;
+mod unknown_codes;
 
 use std::fmt;
 
@@ -218,7 +217,7 @@ pub struct Tried {
 #[error("[{code}]: {message}")]
 pub struct WireError {
     /// The condition.
-    #[serde(with = "compatibility")]
+    #[serde(deserialize_with = "unknown_codes::deserialize")]
     pub code: ErrorCode,
     /// What the caller should do.
     pub action: Action,

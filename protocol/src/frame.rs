@@ -62,12 +62,11 @@ kinds! {
     Relay = 9,
     /// The first frame of a relayed connection, with the dialer's address. The leader echoes it without a message.
     Relayed = 10,
-    /// A frame without a message, which asks how long the peer has worked for this connection. Peers know it from
-    /// [`crate::Feature::Shares`] on.
+    /// A frame without a message, which asks how long the peer has worked for this connection.
     TimesRequest = 11,
     /// The answer to a [`Self::TimesRequest`]: [`crate::net::Times`].
     TimesResponse = 12,
-    /// A request to a master: [`crate::messages::master::Request`].
+    /// A request to a master: [`crate::messages::master::Envelope`].
     MasterRequest = 16,
     /// The answer to a [`Self::MasterRequest`].
     MasterResponse = 17,

@@ -33,9 +33,6 @@ pub const VERSION_MIN: u16 = Version::V1 as u16;
 /// The newest version that this program speaks.
 pub const VERSION_MAX: u16 = Version::V1 as u16;
 
-/// The feature level of a new cluster, and the only one that the first release supports.
-pub const LEVEL_FIRST: u32 = 1;
-
 /// The feature level of the previous release, which is the lowest that this program works with.
 pub const LEVEL_MIN: u32 = 5;
 
@@ -43,30 +40,27 @@ pub const LEVEL_MIN: u32 = 5;
 /// and chunkserver supports it.
 pub const LEVEL_MAX: u32 = 6;
 
-/// The first feature level that chunkservers must support too. The levels below it concern only the masters.
-pub const LEVEL_CHUNKSERVERS: u32 = 3;
-
 /// The [`PeerInfo::boot`] of a program with which operators recover a cluster. After a restore, an operator key can access files
 /// only through such a program until the keys are resumed. This keeps mounts and gateways from serving with outdated settings.
 pub const BOOT_OF_RECOVERY_TOOL: u64 = 1;
 
-crate::features::released_levels! {
-    LEVEL_PROGRAMS = Programs,
-    LEVEL_RECOVERY = Recovery,
-    LEVEL_SESSION_LIFETIME = SessionLifetime,
-    LEVEL_SALVAGE = Salvage,
-    LEVEL_SETTINGS = Settings,
-    LEVEL_ADDRESSES = Addresses,
-    LEVEL_HINTS = Hints,
-    LEVEL_TLS = Tls,
-    LEVEL_LARGE_FLEETS = LargeFleets,
-    LEVEL_BATCHES = Batches,
-}
-
-/// Returns the highest cluster level at which a chunkserver may serve, if its program supports `supported`.
-#[must_use]
-pub fn cluster_level_for_chunkserver(supported: u32) -> u32 {
-    supported.max(LEVEL_CHUNKSERVERS - 1)
+/// Checks that `peer` runs this release, the previous one or a later one. A later release decides whether it works with this one.
+///
+/// # Errors
+/// [`ErrorCode::WrongVersion`] if it runs an older release.
+pub fn check_level(peer: &PeerInfo) -> Result<(), WireError> {
+    if peer.level >= LEVEL_MIN {
+        return Ok(());
+    }
+    let (who, ours) = (&peer.identity, env!("CARGO_PKG_VERSION"));
+    let message = format!("{who} runs a release older than 0.4.0, which cannot work with release {ours}");
+    let help = match who.role {
+        Role::Client | Role::Operator => "upgrade that program",
+        Role::Master | Role::Chunkserver => {
+            "upgrade the cluster to 0.4.0 first, or stop all servers and upgrade them together"
+        }
+    };
+    Err(WireError::new(ErrorCode::WrongVersion, message).help(help))
 }
 
 /// The peer that a dialer wants to reach, so that a wrong address is noticed before the first request.

@@ -89,13 +89,6 @@ pub struct Ino(pub u64);
 impl Ino {
     /// The root directory.
     pub const ROOT: Self = Self(1);
-
-    /// Returns the upper 16 bits of the number.
-    #[deprecated(note = "an inode number names no volume, and after a restore its upper bits are not zero")]
-    #[must_use]
-    pub fn volume(self) -> VolumeId {
-        VolumeId((self.0 >> 48) as u16)
-    }
 }
 
 impl fmt::Display for Ino {

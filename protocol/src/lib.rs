@@ -13,7 +13,7 @@
 //! | [`error`] | errors that tell the caller what to do, and the exit-code table |
 //! | [`frame`] | the one frame on every connection, as a codec |
 //! | [`hello`], [`keys`], [`token`] | how peers prove their identity, and what each may do |
-//! | [`features`] | what each feature level adds |
+//! | [`previous`] | translates the messages of the previous release |
 //! | [`access`] | the directories that a client key is granted |
 //! | [`permissions`] | modes and ACLs, and what a new file inherits |
 //! | [`locks`] | locked ranges of files |
@@ -44,7 +44,6 @@ pub mod checksum;
 pub mod classes;
 pub mod erasure;
 pub mod error;
-pub mod features;
 pub mod frame;
 pub mod health;
 pub mod hello;
@@ -60,6 +59,7 @@ pub mod net;
 pub mod path;
 pub mod paths;
 pub mod permissions;
+pub mod previous;
 pub mod round_trip;
 pub mod text;
 mod timeline;
@@ -68,7 +68,6 @@ pub mod token;
 
 pub use classes::{StorageClass, StoragePolicy};
 pub use error::{Action, ErrorCause, ErrorCode, WireError};
-pub use features::Feature;
 #[doc(hidden)]
 pub use host::encryption;
 #[doc(hidden)]

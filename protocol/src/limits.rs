@@ -77,14 +77,14 @@ pub const LINKED_TOTALS_MAX: usize = 10_000;
 /// Extents that one command may copy by reference: a few rows each, so that the entry takes the masters some ten
 /// milliseconds. A copy of more extents is made in steps.
 pub const COPY_EXTENTS_MAX: usize = 4000;
-/// Extents that one command may copy to keep old versions, from [`crate::Feature::OrdinaryVersions`] on **[format]**. It is higher than
-/// [`COPY_EXTENTS_MAX`], because a version cannot be kept in steps.
+/// Extents that one command may copy to keep old versions **[format]**. It is higher than [`COPY_EXTENTS_MAX`], because a version
+/// cannot be kept in steps.
 pub const VERSION_EXTENTS_MAX: usize = 32_000;
 /// Entries of a tree that one command may move within, into or out of a versioned directory **[format]**.
 pub const VERSIONED_MOVE_ENTRIES_MAX: usize = 1000;
 /// Manual snapshots in the whole cluster, including copies in progress. The leader regularly reads all snapshots.
 pub const SNAPSHOTS_MAX: usize = 10_000;
-/// The same below [`crate::Feature::Schedules`], where every command decodes a list of all snapshots.
+/// The same in the logs of releases before 0.3.0, where every command decodes a list of all snapshots.
 pub const LISTED_SNAPSHOTS_MAX: usize = 1000;
 /// Snapshots that all schedules together may ask to keep. Former rules can leave about as many behind.
 pub const SCHEDULED_SNAPSHOTS_MAX: usize = 10_000;

@@ -15,7 +15,7 @@ use futures_util::{SinkExt, StreamExt};
 use gabion_protocol::frame::{Frame, FrameCodec, FrameLimits, Kind};
 use gabion_protocol::ids::RequestId;
 use gabion_protocol::messages::master::{
-    Admin, Call, ChunkserverCall, CommandCall, Op, Order, Request, Response, compat,
+    Admin, Call, ChunkserverCall, CommandCall, Envelope, Op, Order, Reply, Response,
 };
 use gabion_protocol::messages::{Answer, decode};
 use gabion_protocol::{ChunkId, ReplicaNumber, ServerId};
@@ -63,13 +63,13 @@ struct Asked {
 
 impl Asked {
     /// Returns one item for each answer that `request` gets. A client batches commands that happen to be due together.
-    fn of(request: Request) -> Vec<Self> {
+    fn of(request: Envelope) -> Vec<Self> {
         let of_command = |CommandCall { command, .. }: &CommandCall| Self {
             kind: kind_of(&command.op),
             text: format!("{:?}", command.op),
             requests: vec![command.request],
         };
-        match compat::upgrade_request(request).0.call {
+        match request.call {
             Call::Chunkserver(ChunkserverCall::Append(carried)) => vec![Self {
                 kind: CARRIED.to_owned(),
                 text: format!("{carried:?}"),
@@ -231,7 +231,10 @@ fn loss_of(frame: &Frame, commands: &Commands, journal: &Mutex<Journal>) -> Opti
         return None;
     }
     let asked = commands.lock().remove(&frame.stream)?;
-    let succeeded = match compat::upgrade_answer(decode(&frame.message).ok()?).answer.ok()? {
+    let succeeded = match Reply::from(decode::<Result<Response, gabion_protocol::WireError>>(&frame.message).ok()?)
+        .answer
+        .ok()?
+    {
         Response::Answers(answers) if asked.len() > 1 => answers.iter().map(Result::is_ok).collect(),
         _ => vec![true],
     };
@@ -316,7 +319,8 @@ impl LateOrders {
             let noted = Arc::clone(&heartbeats);
             let note = move |frame: &Frame| {
                 if frame.kind == Kind::MasterRequest
-                    && let Ok(Request::Beat(heartbeat)) = decode(&frame.message)
+                    && let Ok(Call::Chunkserver(ChunkserverCall::Beat(heartbeat))) =
+                        decode::<Envelope>(&frame.message).map(|request| request.call)
                 {
                     noted.lock().insert(frame.stream, heartbeat.server);
                 }

@@ -1,6 +1,6 @@
 //! Reports this server's configured addresses to the leader, and learns whether the leader can connect to it.
 
-use gabion_protocol::messages::master::{AddressReport, Request, Response};
+use gabion_protocol::messages::master::{AddressReport, Call, ChunkserverCall, Response};
 use gabion_protocol::net::Connection;
 use gabion_protocol::{Action, ErrorCode, ServerId, WireError};
 use tokio::time::Instant;
@@ -28,13 +28,13 @@ impl Masters {
         Ok(())
     }
 
-    pub(super) fn address_report(&self, server: ServerId) -> Request {
-        Request::Addresses(Box::new(AddressReport {
+    pub(super) fn address_report(&self, server: ServerId) -> Call {
+        Call::Chunkserver(ChunkserverCall::Addresses(Box::new(AddressReport {
             server,
             incarnation: self.0.store.identity().incarnation,
             address: self.0.options.advertise.clone(),
             masters: self.0.options.addresses.clone(),
-        }))
+        })))
     }
 
     fn record_reachability(&self, failure: Option<String>) {

@@ -1,6 +1,6 @@
 //! What the masters have stored about a chunk, and how a replica here differs from it.
 
-use gabion_protocol::messages::master::{ChunkInfo, ChunkState, Freshness, Query, ReplicaState, Request, Response};
+use gabion_protocol::messages::master::{Call, ChunkInfo, ChunkState, Freshness, Query, ReplicaState, Response};
 use gabion_protocol::{ChunkId, ErrorCode, ReplicaNumber, ServerId, WireError};
 
 use super::handle::{ANSWER, Masters};
@@ -21,7 +21,7 @@ impl Masters {
         let (query, freshness) = (Query::Chunk { chunk }, Freshness::Linearizable);
         let (what, request) = (
             format!("look up chunk {chunk}"),
-            (Request::Query { query, freshness }, ANSWER),
+            (Call::query(query, freshness), ANSWER),
         );
         let pick = |reply| match reply {
             Response::Chunk(row) => Some(row),

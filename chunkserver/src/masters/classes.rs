@@ -3,9 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use gabion_protocol::messages::master::{
-    Call, ClassReport, Envelope, Request, RequestFields, Response, SsdPage, StorageAnswer, StorageCall,
-};
+use gabion_protocol::messages::master::{Call, ClassReport, Response, SsdPage, StorageAnswer, StorageCall};
 use gabion_protocol::{ChunkId, ServerId, StorageClass};
 use tokio::time::{Instant, sleep};
 
@@ -146,11 +144,7 @@ impl Masters {
     async fn ask_about_classes(&self, call: StorageCall, timeout: Duration) -> Option<StorageAnswer> {
         let leader = self.0.leading.lock().clone()?;
         let connection = self.0.connections.lock().get(&leader).cloned()?;
-        let request = Request::Envelope(Envelope {
-            call: Call::Storage(call),
-            fields: RequestFields::default(),
-        });
-        match ask(&connection, &request, timeout).await {
+        match ask(&connection, &Call::Storage(call), timeout).await {
             Ok(Response::Storage(answer)) => Some(answer),
             reply => {
                 tracing::debug!(?reply, "cannot ask the leader about storage classes");

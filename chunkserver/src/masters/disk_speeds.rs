@@ -1,8 +1,6 @@
 //! Reports how fast the disks are. The leader's reply says which of them to avoid.
 
-use gabion_protocol::messages::master::{
-    Call, ChunkserverCall, DiskSpeedReport, Envelope, Request, RequestFields, Response,
-};
+use gabion_protocol::messages::master::{Call, ChunkserverCall, DiskSpeedReport, Response};
 use gabion_protocol::net::Connection;
 use gabion_protocol::{ServerId, WireError};
 
@@ -17,11 +15,7 @@ impl Masters {
             incarnation: store.identity().incarnation,
             disks: store.disk_speeds(),
         }));
-        let request = Request::Envelope(Envelope {
-            call,
-            fields: RequestFields::default(),
-        });
-        let Response::AvoidedDisks(avoided) = ask(connection, &request, ANSWER).await? else {
+        let Response::AvoidedDisks(avoided) = ask(connection, &call, ANSWER).await? else {
             return Err(unexpected(connection));
         };
         store.avoid_disks(&avoided);

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use gabion_protocol::limits::{DISKS_MAX, LEAVING_PAGE};
-use gabion_protocol::messages::master::{DiskInfo, DiskOrder, DiskReport, DiskState, Request, Response};
+use gabion_protocol::messages::master::{Call, ChunkserverCall, DiskInfo, DiskOrder, DiskReport, DiskState, Response};
 use gabion_protocol::net::Connection;
 use gabion_protocol::{ChunkId, ServerId, WireError};
 use tokio::time::Instant;
@@ -61,12 +61,12 @@ impl Masters {
         }
         // A disk that could not list its replicas is out of service by now, and the next report says so.
         let (leaving, next) = store.leaving(reports.leaving, LEAVING_PAGE).await.unwrap_or_default();
-        let request = Request::Disks(Box::new(DiskReport {
+        let request = Call::Chunkserver(ChunkserverCall::Disks(Box::new(DiskReport {
             server,
             incarnation: store.identity().incarnation,
             disks,
             leaving,
-        }));
+        })));
         // Even if there is no reply: the reports after this one must not wait for it again at once.
         reports.last = Some((Instant::now(), states));
         match ask(connection, &request, ANSWER).await? {

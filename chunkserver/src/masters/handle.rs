@@ -10,7 +10,9 @@ use bytes::Bytes;
 use gabion_protocol::frame::Kind;
 use gabion_protocol::keys::{FIRST_ROOT, Identity, Key};
 use gabion_protocol::limits::BATCH_ROWS_MAX;
-use gabion_protocol::messages::master::{AppendBatch, DiskEncryption, RecordPosition, Request, Response, ServerAccess};
+use gabion_protocol::messages::master::{
+    AppendBatch, Call, ChunkserverCall, DiskEncryption, Envelope, RecordPosition, Response, ServerAccess,
+};
 use gabion_protocol::net::{Connection, Dialer, timeout_for};
 use gabion_protocol::paths::PathMonitor;
 use gabion_protocol::{Action, Epoch, ErrorCode, ServerId, StateTime, Timeline, WireError};
@@ -224,7 +226,7 @@ impl Masters {
     pub(super) async fn ask_in_turn<T>(
         &self,
         what: &str,
-        (request, timeout): (Request, Duration),
+        (request, timeout): (Call, Duration),
         final_code: Option<ErrorCode>,
         pick: fn(Response) -> Option<T>,
     ) -> Result<T, WireError> {
@@ -258,7 +260,7 @@ impl Masters {
             Response::Access(access) => Some(access),
             _ => None,
         };
-        let request = (Request::Access { server }, ANSWER);
+        let request = (Call::Access { server }, ANSWER);
         self.ask_in_turn(&what, request, None, pick).await
     }
 
@@ -272,7 +274,10 @@ impl Masters {
             _ => None,
         };
         // After a timeout the outcome is in doubt, and each writer asks the masters about its own record.
-        let (request, in_doubt) = ((Request::Append(Box::new(records)), APPENDED), Some(ErrorCode::Timeout));
+        let (request, in_doubt) = (
+            (Call::Chunkserver(ChunkserverCall::Append(Box::new(records))), APPENDED),
+            Some(ErrorCode::Timeout),
+        );
         self.ask_in_turn("append", request, in_doubt, pick).await
     }
 }
@@ -281,9 +286,9 @@ impl Masters {
 ///
 /// # Errors
 /// As [`Connection::call`].
-pub(super) async fn ask(connection: &Connection, request: &Request, timeout: Duration) -> Result<Response, WireError> {
-    let timeout = timeout_for(timeout, connection.round_trip());
-    let answer = connection.call(Kind::MasterRequest, request, Bytes::new(), timeout);
+pub(super) async fn ask(connection: &Connection, request: &Call, timeout: Duration) -> Result<Response, WireError> {
+    let (request, timeout) = (Envelope::new(request), timeout_for(timeout, connection.round_trip()));
+    let answer = connection.call(Kind::MasterRequest, &request, Bytes::new(), timeout);
     answer.await.map(|(response, _)| response)
 }
 

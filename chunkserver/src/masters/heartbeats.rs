@@ -9,7 +9,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use gabion_protocol::limits::BATCH_ROWS_MAX;
-use gabion_protocol::messages::master::{CompactOrder, Heartbeat, Order, OrderResult, Registration, Request, Response};
+use gabion_protocol::messages::master::{
+    Call, ChunkserverCall, CompactOrder, Heartbeat, Order, OrderResult, Registration, Response,
+};
 use gabion_protocol::net::Connection;
 use gabion_protocol::paths::Reach;
 use gabion_protocol::{Action, ChunkId, Epoch, ErrorCode, ReplicaNumber, ServerId, Timeline, WireError};
@@ -178,13 +180,13 @@ impl Masters {
     /// Registers this server with the master on `connection`, and returns its number.
     pub(super) async fn register_on(&self, connection: &Connection) -> Result<ServerId, WireError> {
         let identity = self.0.store.identity();
-        let registration = Request::Register(Registration {
+        let registration = Call::Chunkserver(ChunkserverCall::Register(Registration {
             server: identity.server,
             incarnation: identity.incarnation,
             boot: identity.boot,
             address: self.0.options.advertise.clone(),
             rack: self.0.options.rack.clone(),
-        });
+        }));
         match ask(connection, &registration, ANSWER * 2).await? {
             Response::Registered { server } => Ok(server),
             _ => Err(unexpected(connection)),
@@ -210,14 +212,14 @@ impl Masters {
         let damaged = inner.store.damage();
         let mut load = inner.store.load();
         load.streams = inner.counters.streams.load(Ordering::Relaxed);
-        let request = Request::Beat(Heartbeat {
+        let request = Call::Chunkserver(ChunkserverCall::Beat(Heartbeat {
             server,
             incarnation: inner.store.identity().incarnation,
             epoch: *inner.epoch.lock(),
             load,
             done,
             damaged: damaged.clone(),
-        });
+        }));
         let Response::HeartbeatReply {
             epoch,
             now,

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use gabion_protocol::inventory::{BUCKETS, Bucket};
 use gabion_protocol::limits::INVENTORY_PAGE;
-use gabion_protocol::messages::master::{BucketPage, BucketRequest, InventoryReport, Request, Response};
+use gabion_protocol::messages::master::{BucketPage, BucketRequest, Call, ChunkserverCall, InventoryReport, Response};
 use gabion_protocol::net::Connection;
 use gabion_protocol::{ServerId, WireError};
 
@@ -38,7 +38,13 @@ impl Masters {
     pub(super) async fn report_highest_ids(&self, server: ServerId, connection: &Connection) {
         let mut round = Round::default();
         let report = self.inventory_report(server, (0, Vec::new()), None, &mut round);
-        if let Err(error) = ask(connection, &Request::Inventory(Box::new(report)), ANSWER).await {
+        if let Err(error) = ask(
+            connection,
+            &Call::Chunkserver(ChunkserverCall::Inventory(Box::new(report))),
+            ANSWER,
+        )
+        .await
+        {
             tracing::debug!(%error, "cannot send the first inventory report to a master");
         }
     }
@@ -61,7 +67,7 @@ impl Masters {
         round.finished = None;
         for _ in 0..=LISTS_PER_HEARTBEAT {
             let report = self.inventory_report(server, std::mem::take(&mut digests), listed.take(), round);
-            let request = Request::Inventory(Box::new(report));
+            let request = Call::Chunkserver(ChunkserverCall::Inventory(Box::new(report)));
             let Response::InventoryAnswer { epoch, list } = ask(connection, &request, LISTED).await? else {
                 return Err(unexpected(connection));
             };

@@ -1,7 +1,7 @@
 //! Tests this server's bad network paths, and reports them to the leader.
 
 use gabion_protocol::WireError;
-use gabion_protocol::messages::master::{Call, Envelope, Request, RequestFields};
+use gabion_protocol::messages::master::Call;
 use gabion_protocol::net::Connection;
 use gabion_protocol::paths::{Fault, PathMonitor};
 
@@ -27,8 +27,7 @@ impl Masters {
     pub(super) async fn report_paths(&self, connection: &Connection) -> Result<(), WireError> {
         let news = self.paths().news();
         if !news.is_empty() {
-            let (call, fields) = (Call::ReportPaths(news.clone()), RequestFields::default());
-            ask(connection, &Request::Envelope(Envelope { call, fields }), ANSWER).await?;
+            ask(connection, &Call::ReportPaths(news.clone()), ANSWER).await?;
             self.paths().delivered(&news);
         }
         Ok(())

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use gabion_protocol::ServerId;
 use gabion_protocol::messages::master::{
-    Call, EncryptionCall, EncryptionReport, Envelope, Program, ProgramReport, Request, RequestFields,
+    Call, ChunkserverCall, EncryptionCall, EncryptionReport, Program, ProgramReport,
 };
 use gabion_protocol::net::Connection;
 
@@ -19,28 +19,26 @@ impl Masters {
         let incarnation = self.0.store.identity().incarnation;
         let program = || {
             let program = Program::own(self.0.started.elapsed());
-            Request::Program(ProgramReport {
+            Call::Chunkserver(ChunkserverCall::Program(ProgramReport {
                 server,
                 incarnation,
                 program,
-            })
+            }))
         };
         let encryption = || {
             let disks = self.0.options.disk_encryption.clone();
-            let call = Call::Encryption(EncryptionCall::Report(EncryptionReport {
+            Call::Encryption(EncryptionCall::Report(EncryptionReport {
                 server,
                 incarnation,
                 disks,
-            }));
-            let fields = RequestFields::default();
-            Request::Envelope(Envelope { call, fields })
+            }))
         };
         tokio::join!(deliver(connection, program), deliver(connection, encryption));
     }
 }
 
 /// Sends `report` until the master accepts it.
-async fn deliver(connection: &Connection, report: impl Fn() -> Request) {
+async fn deliver(connection: &Connection, report: impl Fn() -> Call) {
     while let Err(error) = ask(connection, &report(), ANSWER).await {
         tracing::debug!(%error, "cannot send a report to a master; retrying");
         tokio::time::sleep(RETRY_DELAY).await;

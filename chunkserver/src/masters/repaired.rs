@@ -1,6 +1,6 @@
 //! Finds out whether the cluster has recovered from this server's restart, so that the next server may stop.
 
-use gabion_protocol::messages::master::{Call, ChunkserverCall, Envelope, Request, RequestFields, Response};
+use gabion_protocol::messages::master::{Call, ChunkserverCall, Response};
 use gabion_protocol::text;
 use tokio::time::Instant;
 
@@ -16,10 +16,7 @@ impl Masters {
         }
         let ready_since = *progress.lock().ready_since.get_or_insert_with(Instant::now);
         let within_ms = ready_since.elapsed().as_millis() as u64;
-        let request = Request::Envelope(Envelope {
-            call: Call::Chunkserver(ChunkserverCall::CountDegraded { within_ms }),
-            fields: RequestFields::default(),
-        });
+        let request = Call::Chunkserver(ChunkserverCall::CountDegraded { within_ms });
         let pick = |reply| match reply {
             Response::DegradedChunks(count) => Some(count),
             _ => None,

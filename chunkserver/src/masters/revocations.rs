@@ -3,7 +3,9 @@
 //! The list is signed, and this server only stores it.
 
 use gabion_protocol::keys::MAC_BYTES;
-use gabion_protocol::messages::master::{RecoveryAnswer, Request, Response, RevocationList, RevocationReport};
+use gabion_protocol::messages::master::{
+    Call, ChunkserverCall, RecoveryAnswer, Response, RevocationList, RevocationReport,
+};
 use gabion_protocol::net::Connection;
 use gabion_protocol::{ServerId, WireError};
 use tokio::time::Instant;
@@ -57,7 +59,13 @@ impl Masters {
 
 /// Sends a report, and returns the list that the leader wants stored, if there is one.
 async fn report(connection: &Connection, report: RevocationReport) -> Result<Option<RevocationList>, WireError> {
-    match ask(connection, &Request::Revocations(report), ANSWER).await? {
+    match ask(
+        connection,
+        &Call::Chunkserver(ChunkserverCall::Revocations(report)),
+        ANSWER,
+    )
+    .await?
+    {
         Response::Done => Ok(None),
         Response::Recovery(RecoveryAnswer::Revocations(list)) => Ok(Some(list)),
         _ => Err(unexpected(connection)),

@@ -1,7 +1,7 @@
 //! The messages of the scrub: its progress is reported to the leader, and an operator's request comes with the
 //! reply.
 
-use gabion_protocol::messages::master::{Request, Response, ScrubReport};
+use gabion_protocol::messages::master::{Call, ChunkserverCall, Response, ScrubReport};
 use gabion_protocol::net::Connection;
 use gabion_protocol::{ServerId, WireError};
 use tokio::time::Instant;
@@ -31,12 +31,12 @@ impl Masters {
             return Ok(());
         };
         *last = Some(Instant::now());
-        let request = Request::ScrubReport(ScrubReport {
+        let request = Call::Chunkserver(ChunkserverCall::ScrubReport(ScrubReport {
             server,
             incarnation: self.0.store.identity().incarnation,
             last_request_done: obeyed,
             progress,
-        });
+        }));
         let Response::ScrubAnswer { epoch, start } = ask(connection, &request, ANSWER).await? else {
             return Err(unexpected(connection));
         };

@@ -1,7 +1,7 @@
 //! Asks the masters where the shards of a stripe are.
 
 use futures_util::future::select_ok;
-use gabion_protocol::messages::master::{Freshness, Query, Request, Response, StripeInfo};
+use gabion_protocol::messages::master::{Call, Freshness, Query, Response, StripeInfo};
 use gabion_protocol::{ChunkId, ErrorCode, WireError};
 
 use super::handle::{ANSWER, Masters, ask, unexpected};
@@ -27,7 +27,7 @@ impl Masters {
             return Err(WireError::new(ErrorCode::NoLeader, message));
         }
         let query = Query::Stripe { chunk };
-        let request = &Request::Query { query, freshness };
+        let request = &Call::query(query, freshness);
         let answers = connections.iter().map(|connection| {
             Box::pin(async move {
                 match ask(connection, request, ANSWER).await? {

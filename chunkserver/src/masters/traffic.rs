@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use gabion_protocol::messages::master::{Request, TrafficReport};
+use gabion_protocol::messages::master::{Call, ChunkserverCall, TrafficReport};
 use gabion_protocol::net::Connection;
 use gabion_protocol::{ServerId, WireError};
 
@@ -28,7 +28,7 @@ impl Masters {
                 .sum(),
         };
         if last.replace(report) != Some(report) {
-            ask(connection, &Request::Traffic(report), ANSWER).await?;
+            ask(connection, &Call::Chunkserver(ChunkserverCall::Traffic(report)), ANSWER).await?;
         }
         Ok(())
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use gabion_protocol::WireError;
 use gabion_protocol::hello::LEVEL_MAX;
 use gabion_protocol::limits::CLOCK_REPORT_PERIOD;
-use gabion_protocol::messages::master::{Call, Envelope, Request, RequestFields};
+use gabion_protocol::messages::master::Call;
 use gabion_protocol::net::Connection;
 use gabion_protocol::process::{monotonic, wall_ms};
 
@@ -15,8 +15,7 @@ use super::handle::{ANSWER, ask};
 pub(super) async fn report(connection: &Connection, due: &mut Duration) -> Result<(), WireError> {
     if monotonic() >= *due && connection.peer().introduction.level >= LEVEL_MAX {
         *due = monotonic() + CLOCK_REPORT_PERIOD;
-        let (call, fields) = (Call::Clock { wall_ms: wall_ms() }, RequestFields::default());
-        ask(connection, &Request::Envelope(Envelope { call, fields }), ANSWER).await?;
+        ask(connection, &Call::Clock { wall_ms: wall_ms() }, ANSWER).await?;
     }
     Ok(())
 }

@@ -53,7 +53,7 @@ impl Writer {
         Outgoing::Frame {
             kind: Kind::FromServer,
             stream: self.stream,
-            message: self.connection.encode(message),
+            message: encode(message),
             payload: Bytes::new(),
         }
     }

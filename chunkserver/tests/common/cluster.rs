@@ -189,8 +189,11 @@ impl FakeMaster {
         };
         let bearer = connection.peer().introduction.identity.clone();
         while let Some(frame) = incoming.recv().await {
-            let request: master::Request = decode(&frame.message).unwrap();
-            let is_scrub = matches!(request, master::Request::ScrubReport(_));
+            let request = decode::<master::Envelope>(&frame.message).unwrap().call;
+            let is_scrub = matches!(
+                request,
+                master::Call::Chunkserver(master::ChunkserverCall::ScrubReport(_))
+            );
             let answer = self.answer(&bearer, request);
             if is_scrub && self.script.lock().ignores_scrubs {
                 continue;
@@ -201,10 +204,10 @@ impl FakeMaster {
         }
     }
 
-    fn answer(&self, bearer: &Identity, request: master::Request) -> Answer<master::Response> {
+    fn answer(&self, bearer: &Identity, request: master::Call) -> Answer<master::Response> {
         let mut script = self.script.lock();
         Ok(match request {
-            master::Request::Register(registration) => {
+            master::Call::Chunkserver(master::ChunkserverCall::Register(registration)) => {
                 script.registrations += 1;
                 if let Some(leader) = &script.leader {
                     return Err(WireError::redirect(leader.clone()));
@@ -213,7 +216,7 @@ impl FakeMaster {
                 script.addresses.insert(server, registration.address);
                 master::Response::Registered { server }
             }
-            master::Request::Beat(heartbeat) => {
+            master::Call::Chunkserver(master::ChunkserverCall::Beat(heartbeat)) => {
                 script.heartbeats += 1;
                 script.heartbeats_since_scrub_report += 1;
                 script
@@ -233,11 +236,11 @@ impl FakeMaster {
                     masters: script.masters.clone(),
                 }
             }
-            master::Request::Access { server } => {
+            master::Call::Access { server } => {
                 let address = script.addresses[&server].clone();
                 master::Response::Access(access(bearer, server, address))
             }
-            master::Request::ScrubReport(report) => {
+            master::Call::Chunkserver(master::ChunkserverCall::ScrubReport(report)) => {
                 script.heartbeats_since_scrub_report = 0;
                 script
                     .scrubs
@@ -247,7 +250,7 @@ impl FakeMaster {
                     start: script.scrub,
                 }
             }
-            master::Request::Inventory(report) => {
+            master::Call::Chunkserver(master::ChunkserverCall::Inventory(report)) => {
                 let (epoch, list) = (script.epoch, script.list);
                 if let Some(page) = report.listed.clone() {
                     script.pages.push(page);
@@ -257,20 +260,22 @@ impl FakeMaster {
                 let list = list.filter(|ask| !script.pages.iter().any(|page| page.ask == *ask));
                 master::Response::InventoryAnswer { epoch, list }
             }
-            master::Request::Disks(_)
-            | master::Request::Traffic(_)
-            | master::Request::Program(_)
-            | master::Request::Envelope(master::Envelope {
-                call: master::Call::Encryption(_) | master::Call::Storage(_) | master::Call::Clock { .. },
-                ..
-            })
-            | master::Request::Revocations(_) => master::Response::Done,
-            master::Request::Envelope(master::Envelope {
-                call: master::Call::Chunkserver(master::ChunkserverCall::DiskSpeeds(_)),
-                ..
-            }) => master::Response::AvoidedDisks(Vec::new()),
-            master::Request::Addresses(_) => master::Response::Reachability { failure: None },
-            master::Request::Append(records) => {
+            master::Call::Chunkserver(
+                master::ChunkserverCall::Disks(_)
+                | master::ChunkserverCall::Traffic(_)
+                | master::ChunkserverCall::Program(_)
+                | master::ChunkserverCall::Revocations(_),
+            )
+            | master::Call::Encryption(_)
+            | master::Call::Storage(_)
+            | master::Call::Clock { .. } => master::Response::Done,
+            master::Call::Chunkserver(master::ChunkserverCall::DiskSpeeds(_)) => {
+                master::Response::AvoidedDisks(Vec::new())
+            }
+            master::Call::Chunkserver(master::ChunkserverCall::Addresses(_)) => {
+                master::Response::Reachability { failure: None }
+            }
+            master::Call::Chunkserver(master::ChunkserverCall::Append(records)) => {
                 let place = |order: &master::SignedAppend| {
                     let offset = script.length;
                     script.length += order.unverified().length;
@@ -281,7 +286,7 @@ impl FakeMaster {
                 script.carried.push(*records);
                 master::Response::Records(places)
             }
-            master::Request::Query {
+            master::Call::Query {
                 query: master::Query::Chunk { chunk },
                 ..
             } => {

@@ -9,7 +9,6 @@ use gabion_client::{
     AttributeFilter, ChangeOptions, Channel, ChannelOptions, Client, Error, ErrorCode, FileReader, FsPath, Ino, Leases,
     Metadata, MetadataPage, Precondition,
 };
-use gabion_protocol::Feature;
 use gabion_protocol::limits::{CHUNK_BYTES_DEFAULT, PACKET_BYTES};
 use gabion_protocol::locks::LockScope;
 use gabion_protocol::messages::master::{Edit, EditAction, Mutated};
@@ -35,7 +34,6 @@ use crate::posix::attributes::Update;
 use crate::posix::nodes::{Nodes, Place};
 use crate::posix::owners::Owners;
 use crate::posix::positions::Positions;
-use crate::posix::times::Clock;
 use crate::write_back::WriteBack;
 
 /// The range of [`Context::background_max`].
@@ -97,7 +95,6 @@ pub(crate) struct Context {
     pub(crate) channel: Arc<Channel>,
     pub(crate) files_ahead: FilesAhead,
     pub(crate) recent_content: RecentContent,
-    pub(crate) clock: Clock,
     pub(crate) kernel: Kernel,
     pub(crate) nested_mounts: NestedMounts,
     pub(crate) journal: Arc<Journal>,
@@ -141,19 +138,8 @@ impl Context {
             Some(_) | None => find_root(&client, directory).await?,
         };
         let is_read_only = options.read_only || root.is_in_snapshot();
-        if !is_read_only {
-            // Mounting read-only instead would look like a success to fstab and systemd.
-            let required = client.require_change_options().await;
-            required.map_err(|error| error.context("cannot mount without --read-only"))?;
-        }
-        // Masters of the first release do not know this query, on which every request rests.
-        let clock = Clock::default();
-        clock.learn(
-            &client
-                .at(root.base)
-                .stat(&root.path, AttributeFilter::for_stat())
-                .await?,
-        );
+        // Mounting a directory that the key may not read must fail here.
+        client.at(root.base).stat(&root.path, AttributeFilter::None).await?;
         let scope = match origin {
             Some(origin) if origin.has_cluster_locks => LockScope::Cluster,
             _ if options.local_locks => LockScope::Local,
@@ -169,7 +155,7 @@ impl Context {
         };
         let has_acls = match origin {
             Some(origin) => origin.negotiated.has_acls(),
-            None => options.acl && client.supports_permissions().await?,
+            None => options.acl,
         };
         let journal = Arc::new(Journal::default());
         let writer = client.sibling();
@@ -207,7 +193,6 @@ impl Context {
             channel,
             files_ahead: FilesAhead::default(),
             recent_content: RecentContent::new(recent_bytes),
-            clock,
             kernel: Kernel::default(),
             nested_mounts: NestedMounts::default(),
             space: Space::new(options.cache),
@@ -224,16 +209,6 @@ impl Context {
     pub(crate) fn probable_path(&self, ino: Ino) -> Option<FsPath> {
         let mut entries = self.history.path_to(self.nodes.live(ino))?.into_iter();
         entries.try_fold(self.directory.clone(), |path, (_, name)| path.join(&name).ok())
-    }
-
-    /// Returns whether the cluster has hard links, special files and the other features of level 3.
-    pub(crate) fn has_posix(&self) -> bool {
-        self.clock.is_exact()
-    }
-
-    /// Returns whether the masters decide the calls that depend on a file's length, mode or extended attributes. That needs level 4.
-    pub(crate) fn has_atomic_calls(&self) -> bool {
-        self.client.is_known_at_level(Feature::AtomicCalls.level())
     }
 
     pub(crate) fn has_acls(&self) -> bool {
@@ -283,12 +258,11 @@ impl Context {
 
     /// Does what [`Self::stat`] does, and returns the attributes that `filter` selects.
     pub(crate) async fn stat_with(&self, place: &Place, filter: AttributeFilter) -> Result<Metadata, Error> {
-        let found = match &self.write_back {
+        match &self.write_back {
             Some(write_back) => write_back.stat(place.base, &place.path, filter).await,
             None if filter == AttributeFilter::for_stat() => self.leases.stat(place.base, &place.path).await,
             None => self.client.at(place.base).stat(&place.path, filter).await,
-        };
-        found.inspect(|found| self.clock.learn(found))
+        }
     }
 
     /// Returns at most `limit` entries of the directory at `place` after the name `after`. Fails as [`gabion_client::At::list`] does.
@@ -302,17 +276,15 @@ impl Context {
     /// Opens the file at `place` for reading, and returns it with its metadata. Fails as [`gabion_client::At::open`] does.
     pub(crate) async fn open(&self, place: &Place) -> Result<(FileReader, Metadata), Error> {
         self.store_queue(Some(place.base)).await?;
-        let opened = self
-            .client
+        self.client
             .at(place.base)
             .open(&place.path, AttributeFilter::for_stat())
-            .await;
-        opened.inspect(|(_, found)| self.clock.learn(found))
+            .await
     }
 
     /// Makes `change` at `place` for `author`. It is repeated as [`Locks::change`] describes, and fails as [`Client::mutate`] does.
     pub(crate) async fn change(&self, author: Author, place: &Place, change: Change) -> Result<Mutated, Error> {
-        let (attributes, times) = change.update.stamp(&self.clock);
+        let (attributes, times) = change.update.stamp();
         let edit = &Edit {
             base: place.base,
             path: place.path.clone(),
@@ -324,30 +296,28 @@ impl Context {
                 no_symlinks: false,
             },
         };
-        if let Some((whiteout, times)) = change.whiteout.zip(times) {
-            let rename = whiteout::Rename::new(edit, whiteout.stamp(&self.clock).0, times);
+        if let Some(whiteout) = change.whiteout {
+            let rename = whiteout::Rename::new(edit, whiteout.stamp().0, times);
             return Box::pin(rename.send(author, &self.locks, self.write_back.as_deref())).await;
         }
-        let attempt = |clients: Clients| async move { clients.names.mutate(edit.clone(), times).await };
+        let attempt = |clients: Clients| async move { clients.names.mutate(edit.clone(), Some(times)).await };
         let Some(write_back) = &self.write_back else {
             return self.locks.change(&[author], attempt).await;
         };
-        if let Some(times) = times {
-            let is_audited = matches!(
-                edit.action,
-                EditAction::Remove | EditAction::MoveToTrash | EditAction::Rename { .. }
-            );
-            let user = match is_audited {
-                true => Some(self.owners.describe(author.user()).await),
-                false => None,
-            };
-            let path_of = |directory| self.probable_directories(directory);
-            if let Some(answer) = write_back
-                .queue_edit(author, (edit, times), user.as_deref(), &path_of)
-                .await?
-            {
-                return Ok(answer);
-            }
+        let is_audited = matches!(
+            edit.action,
+            EditAction::Remove | EditAction::MoveToTrash | EditAction::Rename { .. }
+        );
+        let user = match is_audited {
+            true => Some(self.owners.describe(author.user()).await),
+            false => None,
+        };
+        let path_of = |directory| self.probable_directories(directory);
+        if let Some(answer) = write_back
+            .queue_edit(author, (edit, times), user.as_deref(), &path_of)
+            .await?
+        {
+            return Ok(answer);
         }
         let direct = write_back.begin_edit(edit).await?;
         let result = self.locks.change(&[author], attempt).await;

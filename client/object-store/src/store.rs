@@ -61,11 +61,8 @@ impl GabionStore {
     /// Returns the store whose objects are the files below the directory that `root` leads to.
     ///
     /// # Errors
-    /// [`ErrorCode::NotFound`] or [`ErrorCode::NotDirectory`] if there is no such directory,
-    /// [`ErrorCode::WrongVersion`] if the cluster is too old for conditional writes, and any error of reaching the
-    /// masters.
+    /// [`ErrorCode::NotFound`] or [`ErrorCode::NotDirectory`] if there is no such directory, and any error of reaching the masters.
     pub async fn open(client: Client, root: &FsPath) -> Result<Self, gabion_client::Error> {
-        client.require_change_options().await?;
         let (root, entry) = client.resolve(root).await?;
         if !entry.is_directory() {
             let message = format!("cannot store objects in {root}: it is not a directory");

@@ -59,7 +59,6 @@ pub(crate) fn create(client: Client, path: FsPath, options: &Options) -> PyResul
             file.skip_reservations();
         }
         Ok(Writer {
-            is_seekable: file.is_seekable(),
             file: Local::new(Arc::new(Mutex::new(Some(file)))),
             client: Local::new(client),
             change,
@@ -201,8 +200,6 @@ pub(crate) struct Writer {
     is_conditional: bool,
     /// See [`Destination::unchanged`].
     unchanged: Option<Precondition>,
-    #[pyo3(get)]
-    is_seekable: bool,
 }
 
 impl Writer {

@@ -18,7 +18,6 @@ from concurrent.futures import ThreadPoolExecutor
 import numpy as np
 import pytest
 
-from gabionfs._files.upload import Upload
 
 FIRST_SEED = int(os.environ.get("GABION_TEST_SEED", 0))
 SEEDS = range(FIRST_SEED, FIRST_SEED + (30 if os.environ.get("GABION_TEST_LONG") else 2))
@@ -179,13 +178,6 @@ def test_a_change_may_replace_more_extents_than_one_command_can(fs, root, last_c
             file.seek(0)
             outcome(file, *last_call)
     assert fs.read_bytes(f"{root}/f") == local.getvalue()
-
-
-def test_below_feature_level_5_only_a_spooled_file_seeks(fs, root, tmp_path, monkeypatch):
-    monkeypatch.setattr(Upload, "is_seekable", property(lambda self: False, lambda self, value: None))
-    test_random_calls_match_a_local_binary_file(fs, root, tmp_path, "w+", FIRST_SEED)
-    with fs.open(f"{root}/f", "wb") as file, pytest.raises(io.UnsupportedOperation, match="feature level"):
-        file.seek(1)
 
 
 @pytest.mark.parametrize("mode", ["wb", "w+b", "ab", "r+b"])

@@ -100,7 +100,7 @@ impl Client {
 
     async fn unprivileged_target(&self, path: &FsPath) -> Result<Target, Error> {
         let (target, mode) = self.target(path).await?;
-        if mode & (SETUID | SETGID) != 0 && self.is_known_at_level(gabion_protocol::Feature::AtomicCalls.level()) {
+        if mode & (SETUID | SETGID) != 0 {
             let mut options = ChangeOptions::default();
             options.attributes.changes.push(crate::AttributeChange::DropPrivileges);
             self.at(target.file).update(&FsPath::root(), options).await?;
@@ -231,7 +231,7 @@ impl File {
     /// most 1,000 extents. More is written in several steps, from the beginning on, and is refused under a precondition.
     ///
     /// # Errors
-    /// As [`Self::write_at`] and [`Client::require_change_options`]; [`ErrorCode::PreconditionFailed`];
+    /// As [`Self::write_at`]; [`ErrorCode::PreconditionFailed`];
     /// [`ErrorCode::InvalidArgument`] if ranges are out of order or end behind `length`.
     pub async fn write_ranges(
         &self,

@@ -158,9 +158,7 @@ pub async fn remove_empty_parents_if(
 #[doc(hidden)]
 pub async fn permissions_if_recreated(client: &Client, directory: &FsPath) -> Result<Permissions, Error> {
     let mut above = Permissions::default();
-    if let Some((parent, _)) = directory.parent_and_name()
-        && client.supports_permissions().await?
-    {
+    if let Some((parent, _)) = directory.parent_and_name() {
         let filter = AttributeFilter::Named(vec![DEFAULT_ACL.to_owned()]);
         above = Permissions::of(&client.at(Ino::ROOT).stat(&parent, filter).await?);
     }
@@ -176,7 +174,7 @@ pub async fn permissions_if_recreated(client: &Client, directory: &FsPath) -> Re
 pub async fn implicit(client: &Client, mut options: ChangeOptions) -> Result<ChangeOptions, Error> {
     // A client learns the feature level with its session.
     client.state.masters.session().await?;
-    if client.is_known_at_level(gabion_protocol::Feature::SafeDefaults.level()) {
+    if client.is_upgraded() {
         options.attributes.changes.push(crate::AttributeChange::Implicit);
     }
     Ok(options)
@@ -209,11 +207,10 @@ async fn remove_if_unused(client: &Client, directory: &FsPath, mut options: Chan
     Ok(true)
 }
 
-/// Moves the file `found` from the path `from` to `to`, without following a symlink. `found` must have been read with
-/// [`AttributeFilter::for_stat`].
+/// Moves the file `found` from the path `from` to `to`, without following a symlink.
 ///
 /// # Errors
-/// As [`crate::At::move_over`]. From feature level 3 on, [`ErrorCode::PreconditionFailed`] if something else is at `from` by now.
+/// As [`crate::At::move_over`]. [`ErrorCode::PreconditionFailed`] if something else is at `from` by now.
 #[doc(hidden)]
 pub async fn move_file(
     client: &Client,
@@ -229,13 +226,10 @@ pub async fn move_file(
     };
     let check = (from, EditAction::Update, Precondition::Inode(found.entry.ino).into());
     let rename = (to, rename, ChangeOptions::default());
-    match found.posix() {
-        Some(_) => edit_together(client, [check, rename]).await,
-        None => client.mutate(edit_without_symlinks(rename), None).await.map(drop),
-    }
+    edit_together(client, [check, rename]).await
 }
 
-/// Applies each action at its path, all or none, without following a symlink. This needs feature level 3.
+/// Applies each action at its path, all or none, without following a symlink.
 ///
 /// # Errors
 /// The error of the first action that fails, and any error of reaching the masters ([`Error`]).

@@ -1,4 +1,4 @@
-//! The versions of files, and Object Lock. All of this needs feature level 4.
+//! The versions of files, and Object Lock.
 //!
 //! In a versioned directory, the masters keep the previous content whenever any client replaces, changes or removes a file. To
 //! enable that, pass [`VersionChange::Enable`] to [`At::update`]. Then use [`Client::list_versions`] and the calls of [`At`] that
@@ -118,11 +118,7 @@ impl At {
         options: ChangeOptions,
     ) -> Result<Metadata, Error> {
         let action = EditAction::Version(VersionAction::AddMarkerWithoutTrash);
-        match self.change("remove", path, action, options.clone()).await {
-            // Below feature level 5, no delete marker uses the trash.
-            Err(error) if is_too_new(error.code()) => self.add_delete_marker(path, options).await,
-            added => added,
-        }
+        self.change("remove", path, action, options).await
     }
 
     /// Checks that the cluster's limit allows retaining a new version at `path` until `until_ms` milliseconds since 1970.
@@ -131,17 +127,9 @@ impl At {
     /// [`ErrorCode::InvalidArgument`] if it does not.
     pub async fn check_retention(&self, path: &FsPath, until_ms: i64) -> Result<(), Error> {
         let action = EditAction::Version(VersionAction::CheckRetention { until_ms });
-        match self.send(self.base, path, action, ChangeOptions::default()).await {
-            // Below feature level 5, there is no limit.
-            Err(error) if is_too_new(error.code) => Ok(()),
-            answer => answer.map(drop).context(|| format!("cannot lock {path}")),
-        }
+        let answer = self.send(self.base, path, action, ChangeOptions::default()).await;
+        answer.map(drop).context(|| format!("cannot lock {path}"))
     }
-}
-
-/// Returns whether the masters or their feature level are too old for a command.
-fn is_too_new(code: ErrorCode) -> bool {
-    matches!(code, ErrorCode::Protocol | ErrorCode::WrongVersion)
 }
 
 impl Client {

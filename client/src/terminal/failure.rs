@@ -78,18 +78,6 @@ impl Failure {
         Error::file(action, path, error).into()
     }
 
-    /// Converts the error of reading a stream of the cluster: if the library's own error is inside, that is the
-    /// failure.
-    #[must_use]
-    pub fn from_reading(error: io::Error) -> Self {
-        let kind = error.kind();
-        let what = error.to_string();
-        match error.into_inner().map(|inner| inner.downcast::<Error>()) {
-            Some(Ok(inner)) => (*inner).into(),
-            _ => Self::local("read from the cluster:", what, &kind.into()),
-        }
-    }
-
     /// Creates the failure for standard output that cannot be written.
     #[must_use]
     pub fn stdout(error: io::Error) -> Self {
@@ -296,13 +284,6 @@ impl Tally {
     #[must_use]
     pub fn is_hopeless(&self) -> bool {
         self.failed.last().is_some_and(|(_, failure)| failure.concerns_all())
-    }
-
-    /// Whether anything has failed with `code`. Release 0.2.0 has exported this.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn has_failed_with(&self, code: ErrorCode) -> bool {
-        self.failed.iter().any(|(_, failure)| failure.is(code))
     }
 
     /// Whether nothing has failed or was skipped.

@@ -127,10 +127,10 @@ async fn a_client_that_never_reads_learns_from_its_writes_when_to_leave_a_hung_s
     assert!(put(&client, 8).await.unwrap().degraded);
 }
 
-/// Answers that are lost, a leader that changes, and one of the first release, which knows no batches.
+/// Answers are lost, or the leader changes.
 #[gabion_simulated_kernel::test]
 async fn commands_of_a_batch_run_once_whatever_happens_to_it() {
-    for trouble in 0..4 {
+    for trouble in 0..3 {
         let cluster = Cluster::start(2, 3).await;
         let client = cluster.client().await;
         put(&client, 0).await.unwrap();
@@ -139,8 +139,7 @@ async fn commands_of_a_batch_run_once_whatever_happens_to_it() {
             match trouble {
                 0 => state.lose_answers = 3,
                 1 => state.swallow_answers = 2,
-                2 => state.leader = 1,
-                _ => state.old_masters = vec![0, 1],
+                _ => state.leader = 1,
             }
         }
         let all = join_all((1..60).map(|n| put(&client, n))).await;

@@ -72,8 +72,6 @@ pub(super) struct State {
     pub(super) leader: usize,
     pub(super) addresses: Vec<String>,
     pub(super) masters: Vec<Mood>,
-    /// Masters of the first release: they know no query with options.
-    pub(super) old_masters: Vec<usize>,
     /// Whether the leader turns commands away.
     pub(super) leader_is_busy: bool,
     /// How long a busy leader tells clients to wait before they retry.
@@ -137,7 +135,6 @@ impl Cluster {
             leader: 0,
             addresses: Vec::new(),
             masters: vec![Mood::Well; masters],
-            old_masters: Vec::new(),
             leader_is_busy: false,
             busy_retry_ms: 20,
             lose_answers: 0,
@@ -329,7 +326,7 @@ fn server_key(root: &KeyFile, server: ServerId) -> keys::Key {
 
 async fn run_master(me: usize, state: &Mutex<State>, root: &KeyFile, connection: Connection, mut incoming: Incoming) {
     while let Some(frame) = incoming.recv().await {
-        let (Envelope { call, fields }, form) = compat::upgrade_request(decode(&frame.message).unwrap());
+        let Envelope { call, fields } = decode::<Envelope>(&frame.message).unwrap();
         let asker = connection.peer().introduction.identity.clone();
         let (answer, is_lost, is_swallowed) = {
             let mut state = state.lock();
@@ -345,7 +342,7 @@ async fn run_master(me: usize, state: &Mutex<State>, root: &KeyFile, connection:
             if fields.wants_members {
                 reply.fields.members = state.addresses.clone();
             }
-            let answer = form.answer(hello::LEVEL_MAX, reply);
+            let answer = reply.into_answer();
             let is_lost = is_run && state.lose_answers > 0;
             state.lose_answers -= u32::from(is_lost);
             let is_swallowed = is_run && state.swallow_answers > 0;
@@ -367,20 +364,11 @@ async fn run_master(me: usize, state: &Mutex<State>, root: &KeyFile, connection:
 
 impl State {
     fn answer(&mut self, me: usize, root: &KeyFile, asker: &Identity, call: Call) -> Result<Response, WireError> {
-        let is_old = self.old_masters.contains(&me);
         match call {
-            Call::Query {
-                fields: QueryFields { base: Some(_), .. },
-                ..
-            }
-            | Call::Commands(_)
-                if is_old =>
-            {
-                return Err(WireError::new(ErrorCode::Protocol, "cannot read the request"));
-            }
-            // These masters do not report the lifetime of sessions.
             Call::OpenSession => {
-                return Ok(Response::Session {
+                return Ok(Response::TimedSession {
+                    lifetime_ms: limits::SESSION_MS,
+                    level: hello::LEVEL_MAX,
                     now: StateTime(1000),
                     defaults: Defaults {
                         replicas: 3,
@@ -422,7 +410,9 @@ impl State {
                     .map(|command| self.answer(me, root, asker, Call::Command(command)));
                 Ok(Response::Answers(answers.collect()))
             }
-            Call::Query { query, .. } if is_old => self.query(root, asker, query),
+            Call::ReportFailure(_) | Call::ReportPaths(_) => Ok(Response::Done),
+            // A client gets by without it.
+            Call::Capacity(_) => Err(WireError::new(ErrorCode::Protocol, "these masters report no capacity")),
             Call::Query { query, fields, .. } => self.query_from(root, asker, fields.base, query),
             other => panic!("not expected: {other:?}"),
         }
@@ -586,6 +576,7 @@ impl State {
                 self.chunk_pools.remove(&upload);
                 Ok(Response::Done)
             }
+            Op::ReserveQuota { .. } => Ok(Response::Reserved { length: u64::MAX }),
             Op::Renew { .. } | Op::ReportDamage { .. } => Ok(Response::Done),
             Op::CreateFile { path, .. } => {
                 let entry = entry(&path, 0, 0, Ino(self.files.len() as u64 + 1000), 0);
@@ -677,7 +668,6 @@ impl State {
             | Op::KeepSnapshots { .. }
             | Op::ResumeSized { .. }
             | Op::SetQuota { .. }
-            | Op::ReserveQuota { .. }
             | Op::PatchUpload { .. }
             | Op::CopyTree(_)
             | Op::Edit(_)
@@ -792,16 +782,7 @@ impl State {
                 other => panic!("not expected: {other:?}"),
             }
         }
-        Ok(match self.query(root, asker, query)? {
-            Response::Located(located) => {
-                let handle = FileHandle {
-                    base: located.entry.ino,
-                    path: FsPath::root(),
-                };
-                Response::LocatedFile { located, handle }
-            }
-            answer => answer,
-        })
+        self.query(root, asker, query)
     }
 
     fn query(&mut self, root: &KeyFile, asker: &Identity, query: Query) -> Result<Response, WireError> {
@@ -847,12 +828,17 @@ impl State {
                             .map(|server| self.replica(root, *server, seal.chunk, Mode::Read, session))
                             .collect(),
                     });
-                Ok(Response::Located(Located {
+                let handle = FileHandle {
+                    base: entry.ino,
+                    path: FsPath::root(),
+                };
+                let located = Located {
                     entry: entry.clone(),
                     extents: extents.collect(),
                     servers: self.accesses(root, asker),
                     more: false,
-                }))
+                };
+                Ok(Response::LocatedFile { located, handle })
             }
             // A resumable download asks for the generation of its file, and gets by without it.
             Query::Metadata(_) => Err(WireError::new(ErrorCode::Protocol, "these masters report no metadata")),
@@ -907,8 +893,11 @@ async fn run_chunkserver(me: ServerId, state: &Arc<Mutex<State>>, connection: Co
             }
             continue;
         }
-        let request: data::Request = decode(&frame.message).unwrap();
-        let is_read = matches!(request, data::Request::Read { .. });
+        let request = decode::<data::Request>(&frame.message).unwrap();
+        let is_read = matches!(
+            request,
+            data::Request::Read { .. } | data::Request::ReadUnlessSlow { .. }
+        );
         let delay = match &request {
             data::Request::PutSmall { .. } => state.lock().servers[&me].write_delay,
             _ => Duration::ZERO,
@@ -949,16 +938,14 @@ fn data_answer(
             Mood::Dead => refused(WireError::new(ErrorCode::Unreachable, "connection refused")),
         },
         data::Request::Probe => Some((Ok(data::Response::Alive), Bytes::new())),
-        data::Request::QueueWrite { .. } | data::Request::ReadUnlessSlow { .. } | data::Request::Hints(_) => {
-            panic!("these masters report no feature level")
-        }
+        data::Request::OpenWrite(_) | data::Request::Hints(_) => panic!("a client does not send this"),
         data::Request::Describe { .. }
         | data::Request::DescribeReplica { .. }
         | data::Request::ReadForClient { .. } => {
             panic!("a client copies nothing in the background")
         }
         data::Request::ListReplicas { .. } => panic!("no test salvages files"),
-        data::Request::OpenWrite(spec) => {
+        data::Request::QueueWrite { spec, .. } => {
             if let Some(error) = chain_trouble(&mut state, &spec)? {
                 return refused(error);
             }
@@ -1033,7 +1020,7 @@ fn data_answer(
             });
             Some((answer, Bytes::new()))
         }
-        data::Request::Read { token, offset, length } => {
+        data::Request::Read { token, offset, length } | data::Request::ReadUnlessSlow { token, offset, length } => {
             let server = state.servers.get_mut(&me).unwrap();
             server.reads += 1;
             if server.refuse_tokens > 0 {

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use gabion_protocol::ErrorCode;
-use gabion_protocol::messages::master::Op;
 
 use super::fakes::{CHUNK, Cluster, at};
 use super::writes::content;
@@ -18,9 +17,8 @@ async fn write(client: &Client, path: &str, bytes: &[u8]) {
 }
 
 /// A file that is open, and whose readers have to ask the masters again before each read.
-async fn opened(masters: usize, old: &[usize]) -> (Arc<Cluster>, Client, FileReader) {
-    let cluster = Cluster::start(masters, 3).await;
-    cluster.state.lock().old_masters = old.to_vec();
+async fn opened() -> (Arc<Cluster>, Client, FileReader) {
+    let cluster = Cluster::start(1, 3).await;
     let client = cluster.client().await;
     write(&client, "/a/b/file", &content(LEN)).await;
     let file = client.open(&at("/a/b/file")).await.unwrap();
@@ -46,7 +44,7 @@ async fn read_anew(cluster: &Cluster, file: &FileReader) -> Result<(), crate::Er
 
 #[gabion_simulated_kernel::test]
 async fn a_reader_stays_with_its_file_whatever_gets_its_name() {
-    let (cluster, client, file) = opened(1, &[]).await;
+    let (cluster, client, file) = opened().await;
     let mut stream = file.stream();
     let mut read = stream.next().await.unwrap().unwrap().to_vec();
     for (from, to) in [("/a/b/file", "/a/b/old"), ("/a/b", "/c"), ("/c/old", "/last")] {
@@ -71,39 +69,6 @@ async fn a_reader_stays_with_its_file_whatever_gets_its_name() {
     write(&client, "/a/b/file", &vec![7; LEN]).await;
     let error = read_anew(&cluster, &file).await.unwrap_err();
     assert_eq!(error.code(), ErrorCode::Conflict, "{}", error.report());
-}
-
-#[gabion_simulated_kernel::test]
-async fn masters_of_the_first_release_are_asked_by_path() {
-    let (cluster, client, file) = opened(1, &[0]).await;
-    read_anew(&cluster, &file).await.unwrap();
-    assert!(client.read(&at("/a/b/file")).await.unwrap() == content(LEN));
-    // Updated, they are asked by inode, also by those who opened the file before.
-    cluster.state.lock().old_masters.clear();
-    read_anew(&cluster, &file).await.unwrap();
-    rename(&cluster, "/a", "/c");
-    read_anew(&cluster, &file).await.unwrap();
-
-    cluster.state.lock().old_masters.push(0);
-    let error = read_anew(&cluster, &file).await.unwrap_err();
-    assert_eq!(error.code(), ErrorCode::NotFound, "{}", error.report());
-    rename(&cluster, "/nothing", "/a");
-    write(&client, "/a/b/file", &vec![7; LEN]).await;
-    let error = read_anew(&cluster, &file).await.unwrap_err();
-    assert_eq!(error.code(), ErrorCode::Conflict, "{}", error.report());
-}
-
-/// While masters are updated one after another, one that does not understand may be asked first.
-#[gabion_simulated_kernel::test]
-async fn an_old_follower_does_not_speak_for_its_leader() {
-    let (cluster, _client, file) = opened(2, &[]).await;
-    rename(&cluster, "/a", "/c");
-    {
-        let mut state = cluster.state.lock();
-        state.old_masters.push(0);
-        state.leader = 1;
-    }
-    read_anew(&cluster, &file).await.unwrap();
 }
 
 #[gabion_simulated_kernel::test]
@@ -138,26 +103,4 @@ async fn a_writer_of_large_parts_stays_with_its_file() {
 
 async fn open_at(client: &Client, path: &str) -> crate::File {
     client.open_file(&at(path)).await.unwrap()
-}
-
-#[gabion_simulated_kernel::test]
-async fn a_writer_goes_by_path_with_masters_of_the_first_release() {
-    let cluster = Cluster::start(1, 3).await;
-    cluster.state.lock().old_masters.push(0);
-    let client = cluster.client().await;
-    client
-        .create_empty(&at("/a/log"), CreateOptions::default())
-        .await
-        .unwrap();
-    let file = open_at(&client, "/a/log").await;
-    rename(&cluster, "/a/log", "/a/old");
-    file.append(content(200_000)).await.unwrap();
-    assert!(client.read(&at("/a/old")).await.unwrap() == content(200_000));
-    let opened = |op: &Op| matches!(op, Op::OpenSized { path, .. } if *path == at("/a/log"));
-    assert!(cluster.state.lock().ran.iter().any(opened));
-    rename(&cluster, "/a", "/b");
-    let other = open_at(&client, "/b/old").await;
-    rename(&cluster, "/b", "/c");
-    let error = other.append(content(200_000)).await.unwrap_err();
-    assert_eq!(error.code(), ErrorCode::NotFound, "{}", error.report());
 }

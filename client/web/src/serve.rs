@@ -61,7 +61,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let mut address_file = None;
     let (method, announcement) = match &origin {
         Some(origin) => {
-            require_signing_in(&client, own.identity.role, &records, &state).await?;
+            require_signing_in(own.identity.role, &records, &state).await?;
             let provider = Provider::new(&arguments.provider, format!("{origin}{CALLBACK}"))?;
             if let Err(problem) = provider.check().await {
                 tracing::warn!(error = problem.message, "people cannot sign in yet");
@@ -129,19 +129,11 @@ fn default_state(rights: &Rights, is_shared: bool) -> Result<FsPath, gabion_clie
 }
 
 /// Fails unless the console's key can sign people in and store their sessions.
-async fn require_signing_in(client: &Client, role: Role, records: &Records, state: &FsPath) -> Result<(), Failure> {
+async fn require_signing_in(role: Role, records: &Records, state: &FsPath) -> Result<(), Failure> {
     if role != Role::Client {
         return Err(Failure::usage(
             "only a client key can sign people in",
             "give the console a client key of its own with --key-file",
-        ));
-    }
-    if !client.is_known_at_level(gabion_protocol::Feature::SignIn.level()) {
-        let help = "finish the upgrade of the cluster; see `gabion admin upgrade status`";
-        return Err(Failure::code(
-            ErrorCode::WrongVersion,
-            "signing in needs feature level 5",
-            help,
         ));
     }
     let help = format!("create {state} and grant it to the console's key, or choose another directory with --state");

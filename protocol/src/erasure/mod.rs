@@ -21,10 +21,6 @@ pub use layout::{Layout, SHARD_ALIGNMENT, Scheme};
 
 use crate::ids::ReplicaNumber;
 
-crate::features::released_levels! {
-    LEVEL_ERASURE = Erasure,
-}
-
 /// The replica number in a token for a *proxy*: a chunkserver that does not hold the requested bytes, but computes them from the
 /// shards of their stripe. No real replica has this number.
 pub const PROXY: ReplicaNumber = ReplicaNumber(0);

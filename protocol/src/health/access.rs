@@ -2,7 +2,7 @@
 
 use super::checks::GRANTS_UNPROTECTED;
 use super::rules::finding;
-use crate::Feature;
+use crate::hello::LEVEL_MAX;
 use crate::messages::master::{DefaultAccess, Finding};
 use crate::tls::TlsMode;
 
@@ -28,7 +28,7 @@ impl AccessFacts {
     #[must_use]
     pub fn finding(&self) -> Option<Finding> {
         // A rolling upgrade waits for good health before each step, so a cluster without grants is told only once it has finished.
-        if self.confined_keys == 0 && self.level < Feature::SafeDefaults.level() {
+        if self.confined_keys == 0 && self.level < LEVEL_MAX {
             return None;
         }
         let gaps = [
@@ -60,7 +60,7 @@ mod tests {
         tls: TlsMode::Prefer,
         configured_default: DefaultAccess::None,
         configured_tls: TlsMode::Require,
-        level: Feature::SafeDefaults.level(),
+        level: LEVEL_MAX,
     };
 
     fn gaps(change: impl FnOnce(&mut AccessFacts)) -> Option<[bool; 2]> {

@@ -2,15 +2,13 @@
 
 use super::checks::LOCKS_LOCAL;
 use super::rules::finding;
-use crate::Feature;
 use crate::locks::LockScope;
 use crate::messages::master::Finding;
 
-/// Returns the finding for a cluster at the feature level `level` whose setting `cluster.locks` is `chosen`, if there is one.
+/// Returns the finding for a cluster whose setting `cluster.locks` is `chosen`, if there is one.
 #[must_use]
-pub fn lock_scope_finding(level: u32, chosen: Option<LockScope>) -> Option<Finding> {
-    let is_open = level >= Feature::Locks.level() && chosen.is_none();
+pub fn lock_scope_finding(chosen: Option<LockScope>) -> Option<Finding> {
     let summary = "mounts from before the upgrade may still have local file locks".to_owned();
     let command = "admin config set cluster.locks cluster";
-    finding(&LOCKS_LOCAL, is_open.into(), summary, Vec::new(), command)
+    finding(&LOCKS_LOCAL, chosen.is_none().into(), summary, Vec::new(), command)
 }

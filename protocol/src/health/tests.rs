@@ -197,9 +197,8 @@ fn each_fault_has_its_finding_and_no_other() {
         ..AccessFacts::default()
     };
     covered.insert(&confined.finding().unwrap().check().unwrap().code);
-    covered.insert(&lock_scope_finding(3, None).unwrap().check().unwrap().code);
-    assert_eq!(lock_scope_finding(2, None), None, "the setting cannot be changed yet");
-    assert_eq!(lock_scope_finding(3, Some(crate::locks::LockScope::Local)), None);
+    covered.insert(&lock_scope_finding(None).unwrap().check().unwrap().code);
+    assert_eq!(lock_scope_finding(Some(crate::locks::LockScope::Local)), None);
     let erasure = ErasureFacts {
         crowded: 1,
         problems: vec!["a".to_owned()],

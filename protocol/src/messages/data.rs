@@ -109,12 +109,11 @@ pub enum Request {
         /// The command that appends the record, signed by its writer, which the chunkserver passes on to the masters.
         order: SignedAppend,
     },
-    /// As [`Self::PutSmall`], for at most [`crate::limits::PUT_CHUNKS_MAX`] chunks of the same chain, whose bytes follow
-    /// each other in the payload; answered with [`Response::SealedEach`]. Servers know it from
-    /// [`crate::Feature::Batches`] on.
+    /// As [`Self::PutSmall`], for at most [`crate::limits::PUT_CHUNKS_MAX`] chunks of the same chain, whose bytes follow each
+    /// other in the payload; answered with [`Response::SealedEach`].
     PutEach(Vec<SmallChunk>),
     /// Lists the records of the server's replicas in the order of their chunks; answered with [`Response::Replicas`]. For
-    /// operators only. Servers know it from [`crate::Feature::Salvage`] on.
+    /// operators only.
     ListReplicas {
         /// The chunk after which the page begins; from the first if `None`.
         after: Option<ChunkId>,
@@ -126,14 +125,12 @@ pub enum Request {
     /// Part of the encoding of [`WriteSpec::hint`], and not a request of its own.
     #[doc(hidden)]
     Hints(Vec<Hint>),
-    /// As [`Self::Describe`], but answered with [`Response::Replica`], which includes the hint. Servers know it from
-    /// [`crate::Feature::Hints`] on.
+    /// As [`Self::Describe`], but answered with [`Response::Replica`], which includes the hint.
     DescribeReplica {
         /// The right to read the chunk.
         token: Token,
     },
-    /// As [`Self::Read`], from a chunkserver that decodes on behalf of a waiting client. It is not throttled as repair is. Servers
-    /// know it from [`crate::Feature::Erasure`] on.
+    /// As [`Self::Read`], from a chunkserver that decodes on behalf of a waiting client. It is not throttled as repair is.
     ReadForClient {
         /// The right to read the shard.
         token: Token,
@@ -143,7 +140,7 @@ pub enum Request {
         length: u32,
     },
     /// Asks the server to probe another one, which the writer cannot reach itself; answered with [`Response::Alive`] if that one
-    /// answers. Servers know it from [`crate::Feature::Paths`] on.
+    /// answers.
     ProbePeer {
         /// A token to write to the receiver. Only writers may make a chunkserver connect to others.
         token: Token,
@@ -151,7 +148,7 @@ pub enum Request {
         server: ServerId,
     },
     /// As [`Self::OpenWrite`], but the stream waits in a queue if memory is short, and its writer receives each [`Notice`]. If its
-    /// turn does not come in time, the request is [deferred](crate::ErrorCause::Deferred). Servers know it from [`crate::Feature::BusyDisks`] on.
+    /// turn does not come in time, the request is [deferred](crate::ErrorCause::Deferred).
     QueueWrite {
         /// The chunk and its chain. The stream can wait only as far down the chain as the servers' numbers ascend.
         spec: WriteSpec,
@@ -164,7 +161,7 @@ pub enum Request {
         account: Option<u32>,
     },
     /// As [`Self::Read`], from a reader that has another replica to ask. If the disk is known to be slow, the request is
-    /// [deferred](crate::ErrorCause::Deferred). Servers know it from [`crate::Feature::BusyDisks`] on.
+    /// [deferred](crate::ErrorCause::Deferred).
     ReadUnlessSlow {
         /// The right to read the chunk.
         token: Token,

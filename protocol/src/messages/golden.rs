@@ -1,7 +1,7 @@
 //! Frozen bytes of every variant of every message family. A failure here is a new protocol version, not a re-bless:
 //! neighbours one version apart must understand each other.
 
-use crate::error::{ErrorCode, WireError};
+use crate::error::WireError;
 use crate::ids::*;
 use crate::keys::{Identity, Key, Role, Ticket, hex};
 use crate::messages::{Answer, data, decode, encode, master};
@@ -72,6 +72,14 @@ where
         .collect()
 }
 
+/// As [`lines`], for calls in their envelopes.
+fn request_lines(calls: &[master::Call]) -> Vec<String> {
+    lines(
+        "master request",
+        &Vec::from_iter(calls.iter().cloned().map(master::Envelope::new)),
+    )
+}
+
 /// Whether the samples hold every variant from the first to `last`.
 fn covers<T: serde::Serialize>(samples: &[T], last: u8) {
     let mut seen: Vec<u8> = samples.iter().map(|sample| encode(sample)[0]).collect();
@@ -89,7 +97,6 @@ fn golden_messages() {
         drained_requests(),
     ]
     .concat();
-    covers(&[master_requests(), later_requests.clone()].concat(), 9);
     let all_ops = [
         ops(),
         sharing::ops(),
@@ -104,16 +111,18 @@ fn golden_messages() {
     covers(&all_ops.concat(), 30);
     covers(&queries(), 7);
     let later_admins = later_requests.into_iter().filter_map(|request| match request {
-        master::Request::Admin(admin) => Some(admin),
+        master::Call::Admin(admin) => Some(admin),
         _ => None,
     });
     covers(&[admins(), later_admins.collect(), upgrades::admins()].concat(), 14);
-    covers(&master_responses(), 17);
+    let responses = Vec::from_iter(master_responses().iter().map(|response| encode(response)[0]));
+    let retired = [1, 7];
+    assert!((0..=17).all(|variant| responses.contains(&variant) != retired.contains(&variant)));
     covers(&data_requests(), 4);
     covers(&data_responses(), 4);
     covers(&to_server(), 2);
     covers(&from_server(), 2);
-    let mut all = lines("master request", &master_requests());
+    let mut all = request_lines(&master_requests());
     all.extend(lines("master response", &master_responses()));
     all.extend(lines("data request", &data_requests()));
     all.extend(lines("data response", &data_responses()));
@@ -124,24 +133,24 @@ fn golden_messages() {
         &[Answer::<master::Response>::Err(WireError::redirect("h:1"))],
     ));
     all.extend(repair());
-    all.extend(lines("master request", &scrub_requests()));
+    all.extend(request_lines(&scrub_requests()));
     all.extend(lines("master response", &scrub_responses()));
     all.extend(lines("op", &sharing::ops()));
     all.extend(lines("master response", &sharing::responses()));
     all.extend(resume::resume());
     all.extend(resume::attributes());
-    all.extend(lines("master request", &change_requests()));
+    all.extend(request_lines(&change_requests()));
     all.extend(lines("master response", &change_responses()));
     all.extend(conditions());
-    all.extend(lines("master request", &inventory_requests()));
+    all.extend(request_lines(&inventory_requests()));
     all.extend(lines("master response", &inventory_responses()));
-    all.extend(lines("master request", &disk_requests()));
+    all.extend(request_lines(&disk_requests()));
     all.extend(lines("master response", &disk_responses()));
     all.extend(balance());
     all.extend(lines("op", &sharing::snapshot_ops()));
     all.extend(lines("query", &sharing::snapshot_queries()));
     all.extend(lines("master response", &sharing::snapshot_responses()));
-    all.extend(lines("master request", &drained_requests()));
+    all.extend(request_lines(&drained_requests()));
     all.extend(lines("master response", &drained_responses()));
     all.extend(quotas::quotas());
     all.extend(lines("op", &links::ops()));
@@ -203,7 +212,7 @@ proptest! {
     /// Bytes from anyone give a message or an error, never a panic; a declared length alone allocates nothing.
     #[test]
     fn any_bytes_decode_or_fail(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
-        let _ = decode::<master::Request>(&bytes);
+        let _ = decode::<master::Envelope>(&bytes);
         let _ = decode::<Answer<master::Response>>(&bytes);
         let _ = decode::<data::Request>(&bytes);
         let _ = decode::<Answer<data::Response>>(&bytes);
@@ -215,9 +224,9 @@ proptest! {
     #[test]
     fn one_changed_byte_decodes_or_fails(which in 0usize..64, at in any::<prop::sample::Index>(), to: u8) {
         let samples = master_requests();
-        let mut bytes = encode(&samples[which % samples.len()]);
+        let mut bytes = encode(&master::Envelope::new(&samples[which % samples.len()]));
         let at = at.index(bytes.len());
         bytes[at] = to;
-        let _ = decode::<master::Request>(&bytes);
+        let _ = decode::<master::Envelope>(&bytes);
     }
 }

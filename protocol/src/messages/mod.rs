@@ -6,7 +6,7 @@
 //!
 //! | family | request | response | sender → receiver |
 //! |---|---|---|---|
-//! | [`master`] | [`master::Request`] | `Result<`[`master::Response`]`, WireError>` | client, operator, chunkserver → master |
+//! | [`master`] | [`master::Envelope`] | `Result<`[`master::Response`]`, WireError>` | client, operator, chunkserver → master |
 //! | [`data`] | [`data::Request`] and stream frames | `Result<`[`data::Response`]`, WireError>` | client, chunkserver → chunkserver |
 //! | Raft | bytes owned by the masters' Raft module | | master → master |
 
@@ -18,13 +18,17 @@ pub mod master;
 #[cfg(test)]
 mod golden;
 
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
-use crate::error::{WireError, compatibility};
+use crate::error::WireError;
 
 /// Length that most messages stay below. From nothing, a vector would be allocated five times on its way there.
 const USUAL_BYTES: usize = 128;
+
+/// The content of a variant that only keeps the numbers of the later ones. No value exists, so such a variant never decodes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Retired {}
 
 /// Why bytes could not be decoded as a message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -44,16 +48,6 @@ pub enum DecodeError {
 #[must_use]
 pub fn encode<T: Serialize + ?Sized>(message: &T) -> Vec<u8> {
     encode_onto(Vec::with_capacity(USUAL_BYTES), message)
-}
-
-/// Encodes `message` for a peer that supports the feature level `level`. An error code that the peer could not decode is
-/// replaced by one that it knows.
-///
-/// # Panics
-/// As [`encode`].
-#[must_use]
-pub fn encode_for<T: Serialize + ?Sized>(level: u32, message: &T) -> Vec<u8> {
-    compatibility::for_receiver(level, || encode(message))
 }
 
 /// Appends the encoded `message` to `bytes` and returns both in one vector.

@@ -13,12 +13,12 @@ use super::connection::{Connection, Incoming, Peer, Setup, Side};
 use super::first::{self, Observer};
 use super::link::{Link, broken};
 use super::relay::RelayRequest;
-use super::tls::{TlsPolicy, Verdict};
-use crate::Feature;
+use super::tls::TlsPolicy;
 use crate::error::{ErrorCode, WireError};
 use crate::frame::Kind;
 use crate::hello::{
-    Challenge, Hello, LEVEL_MAX, PeerInfo, Proof, Target, VERSION_MAX, VERSION_MIN, check_target, choose_version,
+    Challenge, Hello, LEVEL_MAX, PeerInfo, Proof, Target, VERSION_MAX, VERSION_MIN, check_level, check_target,
+    choose_version,
 };
 use crate::host::machine::MachineTag;
 use crate::ids::{ClusterId, Incarnation};
@@ -256,13 +256,7 @@ async fn client_handshake(
 
 /// Asks `follower` to relay `link`. Returns the link to the leader, and the leader's address.
 async fn open_relay(link: Link, follower: &str, dialer: &Dialer) -> Result<(Link, String), WireError> {
-    let (mut link, challenge, proof) = greet(link, follower, dialer).await?;
-    if challenge.from.level < Feature::Paths.level() {
-        return Err(broken(
-            follower,
-            &"it runs an older release, which cannot relay connections",
-        ));
-    }
+    let (mut link, _, proof) = greet(link, follower, dialer).await?;
     link.send(Kind::Relay, &(proof, MachineTag::own())).await?;
     let leader = link.receive::<Answer<String>>(Kind::Welcome).await??;
     let with_tls = link.is_encrypted();
@@ -309,6 +303,7 @@ async fn greet(mut link: Link, address: &str, dialer: &Dialer) -> Result<(Link, 
         })
         .help("use the key file that was issued for this cluster"));
     }
+    check_level(&challenge.from)?;
     let proof = transcript.prove(&dialer.key, Purpose::ProofOfDialer);
     Ok((link, challenge, Proof { proof }))
 }
@@ -372,6 +367,7 @@ async fn server_handshake<T>(
         .map_or_else(|_| "an unknown address".to_owned(), |address| address.to_string());
     let (mut link, hello, origin) = receive_hello(socket, &address, &acceptor.tls, relays).await?;
     let admitted = check_target(&hello, acceptor.cluster, &acceptor.identity)
+        .and_then(|()| check_level(&hello.from))
         .and_then(|()| check_encryption(&link, &hello, &acceptor.tls))
         .and_then(|()| choose_version(&hello))
         .and_then(|version| Ok((version, (acceptor.admit)(&hello)?)));
@@ -447,7 +443,8 @@ async fn receive_hello(
         frame = link.next().await?;
     }
     let mut hello: Hello = link.decode(&frame, Kind::Hello)?;
-    if !link.is_encrypted() && policy.knowledge().verdict(hello.from.level) == Verdict::Encrypt {
+    // A peer that is too old is refused on this link, because it may not know TLS.
+    if !link.is_encrypted() && policy.knowledge().demands_tls() && check_level(&hello.from).is_ok() {
         link.send(Kind::StartTls, &()).await?;
         link = Link::accept(link.into_socket()?, address).await?;
         hello = link.receive(Kind::Hello).await?;
@@ -457,19 +454,10 @@ async fn receive_hello(
 
 /// Refuses a plain peer, unless the mode allows it. Such a peer never gets a proof that it could pass on.
 fn check_encryption(link: &Link, hello: &Hello, policy: &TlsPolicy) -> Result<(), WireError> {
-    let who = &hello.from.identity;
-    match policy.knowledge().verdict(hello.from.level) {
-        _ if link.is_encrypted() => Ok(()),
-        Verdict::Serve => Ok(()),
-        // The mode has changed this moment, or the peer has ignored the request to begin again.
-        Verdict::Encrypt => Err(WireError::new(
-            ErrorCode::Unreachable,
-            format!("{who} must connect again with TLS"),
-        )),
-        Verdict::Refuse => Err(WireError::new(
-            ErrorCode::WrongVersion,
-            format!("this cluster requires TLS, but {who} uses a release of Gabion that does not support it"),
-        )
-        .help("upgrade this program, or ask an operator to run `gabion admin tls prefer --apply`")),
+    if link.is_encrypted() || !policy.knowledge().demands_tls() {
+        return Ok(());
     }
+    // The mode has changed this moment, or the peer has ignored the request to begin again.
+    let message = format!("{} must connect again with TLS", hello.from.identity);
+    Err(WireError::new(ErrorCode::Unreachable, message))
 }

@@ -14,9 +14,9 @@ use super::writer::WriteHalf;
 use crate::buffer::Pool;
 use crate::error::{ErrorCode, WireError};
 use crate::frame::{Frame, FrameLimits, Head, Kind};
-use crate::hello::{Hello, LEVEL_FIRST, PeerInfo, Transcript};
+use crate::hello::{Hello, PeerInfo, Transcript};
 use crate::limits::UNACKNOWLEDGED_MS_MAX;
-use crate::messages::{Answer, decode, encode_for};
+use crate::messages::{Answer, decode, encode};
 
 /// Bytes of unused payload buffers that each process keeps: the windows of a few streams.
 const POOL_BYTES: usize = 32 << 20;
@@ -113,8 +113,7 @@ impl Link {
 
     pub(super) async fn send<M: Serialize>(&mut self, kind: Kind, message: &M) -> Result<(), WireError> {
         let mut bytes = bytes::BytesMut::new();
-        // The peer's level is not proved yet, so it gets only error codes that every release knows.
-        Head::write(kind, 0, 0, &encode_for(LEVEL_FIRST, message), 0, &mut bytes);
+        Head::write(kind, 0, 0, &encode(message), 0, &mut bytes);
         let written = self.writer.write(&bytes).await;
         written.map_err(|error| broken(&self.address, &error))
     }

@@ -96,9 +96,17 @@ async fn a_relay_that_decrypts_is_found_out() {
 async fn a_relay_cannot_keep_a_dialer_in_plain() {
     let as_old: fn(&mut Hello) = |hello| hello.from.level = 2;
     let code = async |mode, alter| through_relay(&master(mode), false, alter).await.unwrap().code;
-    assert_eq!(code(Prefer, as_old).await, ErrorCode::WrongKey);
+    assert_eq!(code(Prefer, as_old).await, ErrorCode::WrongVersion);
     assert_eq!(code(Require, as_old).await, ErrorCode::WrongVersion);
     assert_eq!(code(Prefer, |_| ()).await, ErrorCode::Unreachable);
+}
+
+#[gabion_simulated_kernel::test]
+async fn a_release_before_the_previous_one_is_refused() {
+    let as_old: fn(&mut Hello) = |hello| hello.from.level = crate::hello::LEVEL_MIN - 1;
+    let error = through_relay(&master(Off), false, as_old).await.unwrap();
+    assert_eq!(error.code, ErrorCode::WrongVersion);
+    assert!(error.message.contains("older than 0.4.0"), "{error}");
 }
 
 #[gabion_simulated_kernel::test]

@@ -10,7 +10,6 @@ use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use super::link::{Link, PROBE_BYTES, Probe};
 use super::monitor::{PathMonitor, measure};
 use super::observation::Fault;
-use crate::Feature;
 use crate::error::ErrorCause;
 use crate::frame::Kind;
 use crate::net::{Connection, Dialing, timeout_for};
@@ -43,11 +42,9 @@ impl PathMonitor {
             timer.tick().await;
             // The old rating must not outlast a slow handshake, which continues in the background.
             let result = match timeout(ANSWER_MAX, connect()).await {
-                Ok(Ok(connection)) if connection.peer().introduction.level >= Feature::Paths.level() => {
-                    probe(&connection, request, &mut repeated).await
-                }
+                Ok(Ok(connection)) => probe(&connection, request, &mut repeated).await,
                 Ok(Err(error)) if error.is(ErrorCause::BrokenPath) => Probe::Cut,
-                Ok(Ok(_)) | Err(_) => Probe::Inconclusive,
+                Err(_) => Probe::Inconclusive,
                 Ok(Err(_)) => {
                     // The master is down or refuses this one, and logs each refusal.
                     timer.reset_after(REFUSED_PAUSE);
@@ -95,7 +92,7 @@ impl PathMonitor {
 async fn probe(connection: &Connection, request: &(impl Serialize + Sync), repeated: &mut u64) -> Probe {
     let (before, began) = (connection.path_stats(), monotonic());
     let padding = Bytes::from_static(&PADDING);
-    let mut call = pin!(connection.call_raw(Kind::RaftRequest, connection.encode(request), padding, ANSWER_MAX));
+    let mut call = pin!(connection.call_raw(Kind::RaftRequest, crate::messages::encode(request), padding, ANSWER_MAX));
     loop {
         let answer = timeout(timeout_for(OVERDUE, before.round_trip), &mut call).await;
         let after = connection.path_stats();

@@ -68,7 +68,7 @@ impl PathTest {
         timeout: Duration,
     ) -> Result<(), WireError> {
         let (connection, padding) = (self.connection.get_or_init(|| connection), Bytes::from(vec![0; bytes]));
-        let call = connection.call_raw(kind, connection.encode(request), padding, timeout);
+        let call = connection.call_raw(kind, crate::messages::encode(request), padding, timeout);
         call.await.map(drop)
     }
 

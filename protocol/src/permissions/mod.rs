@@ -86,7 +86,7 @@ pub struct Permissions {
 impl Permissions {
     /// Reads the permissions of an entry with the stored `mode`. `attribute` returns the value of an extended attribute.
     ///
-    /// An ACL is ignored unless the mode belongs to it. Masters below [`crate::Feature::Permissions`] change only the mode.
+    /// An ACL is ignored unless the mode belongs to it. Releases before 0.4.0 changed only the mode.
     pub fn read<'a>(mode: u32, (owner, group): (&str, &str), attribute: impl Fn(&str) -> Option<&'a [u8]>) -> Self {
         let acl = |name| Acl::parse(attribute(name)?).ok();
         let mut permissions = Self {

@@ -1,11 +1,8 @@
-//! The decoder of requests to masters, with the envelope's tagged fields and the translation of older forms.
+//! The decoder of requests to masters, with the envelope's tagged fields and the forms of the previous release.
 //!
-//! Whatever form a request arrives in, it can be sent on to a master of any release without changing its meaning, or not at all.
+//! Whatever form a request arrives in, it keeps its meaning when it is encoded again.
 
-use gabion_protocol::Feature;
-use gabion_protocol::hello::{LEVEL_FIRST, LEVEL_MAX};
-use gabion_protocol::messages::master::Call;
-use gabion_protocol::messages::master::compat::{request_for, upgrade_request};
+use gabion_protocol::messages::master::Envelope;
 use gabion_protocol::messages::{decode, encode};
 
 use crate::{Target, golden};
@@ -20,23 +17,9 @@ pub const TARGET: Target = Target {
 };
 
 fn check(input: &[u8]) -> bool {
-    let Ok(request) = decode(input) else {
+    let Ok(request) = decode::<Envelope>(input) else {
         return false;
     };
-    let (envelope, _) = upgrade_request(request);
-    for level in LEVEL_FIRST..=LEVEL_MAX {
-        let Some(sent) = request_for(level, &envelope.call, envelope.fields.clone()) else {
-            assert!(level < LEVEL_MAX, "the newest masters accept every call");
-            continue;
-        };
-        let (received, _) = upgrade_request(decode(&encode(&sent)).expect("a translated request decodes"));
-        let mut expected = envelope.call.clone();
-        // Older masters know no network paths, so they ignore them without being asked.
-        if let Call::Query { fields, .. } = &mut expected {
-            fields.ignores_paths &= level >= Feature::Paths.level();
-        }
-        assert_eq!(received.call, expected);
-        assert!(level < LEVEL_MAX || received.fields == envelope.fields);
-    }
+    assert_eq!(decode(&encode(&request)), Ok(request));
     true
 }

@@ -9,7 +9,7 @@ use gabion_protocol::hello::Target;
 use gabion_protocol::ids::{Incarnation, SessionId};
 use gabion_protocol::keys::{KeyOwner, Role, unwrap_connection_key};
 use gabion_protocol::messages::master::{
-    Entry, Freshness, Health, Located, Page, Query, Request, Response, ServerAccess, ServerInfo, Status,
+    Call, Entry, Envelope, Freshness, Health, Located, Page, Query, Response, ServerAccess, ServerInfo, Status,
 };
 use gabion_protocol::net::{Connection, Dialer, dial};
 use gabion_protocol::{ErrorCode, WireError};
@@ -74,8 +74,9 @@ impl Cluster {
     ///
     /// # Errors
     /// The answer, if it is an error, or why there was none.
-    pub fn call(&self, connection: &Connection, request: &Request, deadline: Duration) -> Result<Response, WireError> {
-        let call = connection.call(Kind::MasterRequest, request, bytes::Bytes::new(), deadline);
+    pub fn call(&self, connection: &Connection, request: &Call, deadline: Duration) -> Result<Response, WireError> {
+        let request = Envelope::new(request);
+        let call = connection.call(Kind::MasterRequest, &request, bytes::Bytes::new(), deadline);
         self.runtime.block_on(call).map(|(answer, _)| answer)
     }
 
@@ -83,17 +84,22 @@ impl Cluster {
     ///
     /// # Errors
     /// As [`Self::call`].
-    pub fn ask(&self, master: &str, request: &Request) -> Result<Response, WireError> {
+    pub fn ask(&self, master: &str, request: &Call) -> Result<Response, WireError> {
         self.runtime.block_on(self.request(master, request.clone()))
     }
 
     /// Returns a future that sends `request` to `master` on a connection of its own.
-    fn request(&self, master: &str, request: Request) -> impl Future<Output = Result<Response, WireError>> + use<> {
+    fn request(&self, master: &str, request: Call) -> impl Future<Output = Result<Response, WireError>> + use<> {
         let (address, dialer) = (self.node(master).address.clone(), self.dialer());
         async move {
             let connection = dial(&address, &dialer, DEADLINE).await?;
             let answer = connection
-                .call(Kind::MasterRequest, &request, bytes::Bytes::new(), DEADLINE)
+                .call(
+                    Kind::MasterRequest,
+                    &Envelope::new(request),
+                    bytes::Bytes::new(),
+                    DEADLINE,
+                )
                 .await;
             connection.close();
             answer.map(|(answer, _)| answer)
@@ -113,10 +119,7 @@ impl Cluster {
     }
 
     fn request_status(&self, master: &str) -> impl Future<Output = Option<Status>> + use<> {
-        let request = Request::Query {
-            query: Query::Status,
-            freshness: Freshness::Stale,
-        };
+        let request = Call::query(Query::Status, Freshness::Stale);
         let answer = self.is_reachable(master).then(|| self.request(master, request));
         async move {
             match answer?.await {
@@ -288,10 +291,7 @@ impl Cluster {
     /// The answer, if it is an error that a retry does not help.
     #[track_caller]
     pub fn query(&self, query: &Query) -> Result<Response, WireError> {
-        let request = Request::Query {
-            query: query.clone(),
-            freshness: Freshness::Linearizable,
-        };
+        let request = Call::query(query.clone(), Freshness::Linearizable);
         until(&format!("an answer to {query:?}"), DEADLINE, || {
             let leader = self.last_leader().or_else(|| self.leader())?;
             match self.ask(&leader, &request) {
@@ -360,7 +360,7 @@ impl Cluster {
             },
         };
         match self.query(&query) {
-            Ok(Response::Located(located)) => located,
+            Ok(Response::LocatedFile { located, .. }) => located,
             other => panic!("locate {path}: {other:?}"),
         }
     }

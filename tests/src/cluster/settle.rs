@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use gabion_protocol::messages::master::{Admin, ChunkProblem, Health, Overview, Request, Response, ServerInfo, Status};
+use gabion_protocol::messages::master::{Admin, Call, ChunkProblem, Health, Overview, Response, ServerInfo, Status};
 use gabion_protocol::process::wall_ms;
 
 use super::{Cluster, Detect};
@@ -90,7 +90,7 @@ impl Cluster {
         let leader = self.leader().ok_or("no leader")?;
         // Only the overview says when the chunks were counted. A status that is requested afterwards has that count or a
         // later one.
-        let overview = match self.ask(&leader, &Request::Admin(Admin::Overview)) {
+        let overview = match self.ask(&leader, &Call::Admin(Admin::Overview)) {
             Ok(Response::Overview(overview)) => *overview,
             other => return Err(format!("{leader} has no overview: {other:?}")),
         };

@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use gabion_protocol::messages::master::{Admin, Request, Response};
+use gabion_protocol::messages::master::{Admin, Call, Response};
 use gabion_tests::binaries::binary;
 use gabion_tests::cluster::Cluster;
 use gabion_tests::command::{Outcome, Running, Tool};
@@ -126,7 +126,7 @@ fn health_and_events_work_without_a_leader() {
     let mut following = start_printing_to(&followed, &cluster, "events -f --since 1d -o jsonl");
     until("a follower gives the leader's overview", DEADLINE, || {
         let follower = cluster.follower();
-        let Ok(Response::Overview(overview)) = cluster.ask(&follower, &Request::Admin(Admin::Overview)) else {
+        let Ok(Response::Overview(overview)) = cluster.ask(&follower, &Call::Admin(Admin::Overview)) else {
             return None;
         };
         let has_disks = overview.servers.iter().all(|server| server.disks.len() == 1);

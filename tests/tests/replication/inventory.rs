@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use gabion_protocol::messages::master::{Admin, ReplicaState, Request, Response, ServerInventory};
+use gabion_protocol::messages::master::{Admin, Call, ReplicaState, Response, ServerInventory};
 use gabion_tests::cluster::{Cluster, in_state};
 use gabion_tests::files::assert_right;
 use gabion_tests::{DEADLINE, Detect, MIB, content, damage, scaled, seconds, until};
@@ -35,7 +35,7 @@ fn fill(cluster: &Cluster, below: &str, small: u64) -> Vec<(String, Vec<u8>)> {
 }
 
 fn inventories(cluster: &Cluster) -> Option<Vec<ServerInventory>> {
-    let request = Request::Admin(Admin::InventoryStatus);
+    let request = Call::Admin(Admin::InventoryStatus);
     match cluster.ask(&cluster.leader()?, &request) {
         Ok(Response::Inventories(servers)) => Some(servers),
         _ => None,

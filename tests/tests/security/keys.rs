@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use gabion_client::{CreateOptions, ErrorCode};
-use gabion_protocol::messages::master::{Freshness, Health, Query, Request};
+use gabion_protocol::messages::master::{Call, Freshness, Health, Query};
 use gabion_tests::cluster::fs_path;
 use gabion_tests::load::{connect, connect_within};
 use gabion_tests::proxy::{CARRIED, Loss};
@@ -35,10 +35,7 @@ fn a_revoked_key_is_refused_on_open_connections_and_after_a_restart() {
     // With this timeout, a client that waited for the masters that are down would exceed every deadline.
     let client = cluster.runtime().block_on(connect_within(&ann.0, seconds(3600)));
     cluster.runtime().block_on(client.create_dir(&fs_path("/a"))).unwrap();
-    let stale_read = Request::Query {
-        query: Query::Stat { path: fs_path("/") },
-        freshness: Freshness::Stale,
-    };
+    let stale_read = Call::query(Query::Stat { path: fs_path("/") }, Freshness::Stale);
     let masters = cluster.masters();
     let connections: Vec<_> = masters.iter().map(|name| ann.dial(&cluster, name).unwrap()).collect();
 

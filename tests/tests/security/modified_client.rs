@@ -12,8 +12,8 @@ use gabion_protocol::ids::{RequestId, SessionId};
 use gabion_protocol::keys::{KeyFile, Role, unwrap_connection_key};
 use gabion_protocol::messages::data;
 use gabion_protocol::messages::master::{
-    AttributeFilter, Change, ChangeOptions, Edit, EditAction, FileChange, Freshness, MetadataQuery, MetadataRead, Op,
-    PlacementRequest, Query, QueryOptions, Request, Response, Seal, SessionCommand, SharedChunk, TrashRef,
+    AttributeFilter, Call, Change, ChangeOptions, Edit, EditAction, FileChange, Freshness, MetadataQuery, MetadataRead,
+    Op, PlacementRequest, Query, QueryFields, Response, Seal, SessionCommand, SharedChunk, TrashRef,
 };
 use gabion_protocol::net::{Connection, Dialer, dial};
 use gabion_protocol::{ErrorCode, Ino, WireError};
@@ -43,15 +43,15 @@ impl<'a> Raw<'a> {
         }
     }
 
-    fn send(&self, request: &Request) -> Result<Response, WireError> {
+    fn send(&self, request: &Call) -> Result<Response, WireError> {
         self.cluster.call(&self.connection, request, DEADLINE)
     }
 
     fn query(&self, base: Option<Ino>, query: Query) -> Result<Response, WireError> {
-        self.send(&Request::QueryWithOptions {
+        self.send(&Call::Query {
             query,
             freshness: Freshness::Linearizable,
-            options: QueryOptions { base },
+            fields: QueryFields::default().base(base),
         })
     }
 
@@ -287,8 +287,7 @@ fn a_token_gives_only_the_bytes_that_its_file_shows() {
             limit: 1,
             session: raw.session,
         };
-        let (Response::Located(located) | Response::LocatedFile { located, .. }) = raw.query(None, locate).unwrap()
-        else {
+        let Response::LocatedFile { located, .. } = raw.query(None, locate).unwrap() else {
             panic!("{path} was not located");
         };
         let (extent, token) = (&located.extents[0], located.extents[0].replicas[0].token);

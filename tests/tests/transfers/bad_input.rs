@@ -9,7 +9,7 @@ use std::path::Path;
 use gabion_protocol::frame::Kind;
 use gabion_protocol::keys::{Identity, Key, KeyFile, KeyOwner, Role};
 use gabion_protocol::messages::encode;
-use gabion_protocol::messages::master::{Freshness, Query, Request, Response};
+use gabion_protocol::messages::master::{Call, Envelope, Freshness, Query, Response};
 use gabion_tests::cluster::{Cluster, fs_path};
 use gabion_tests::command::{Outcome, left_in};
 use gabion_tests::{DEADLINE, Detect, until};
@@ -182,10 +182,8 @@ fn what_only_a_hostile_peer_sends() {
     let mut cluster = Cluster::plan().masters(1).start();
     let leader = cluster.wait_leader();
     let query = |path: &str| {
-        encode(&Request::Query {
-            query: Query::Stat { path: fs_path(path) },
-            freshness: Freshness::Linearizable,
-        })
+        let query = Query::Stat { path: fs_path(path) };
+        encode(&Envelope::new(Call::query(query, Freshness::Linearizable)))
     };
     let forged = |from: &str, to: &str| {
         let (mut bytes, from) = (query(from), from.as_bytes());

@@ -64,7 +64,6 @@ pub(super) async fn run(context: &Context) -> Result<(), Failure> {
 async fn collect(context: &Context) -> Result<Report, Failure> {
     let operator = &context.operator;
     let overview = operator.overview().await?;
-    // Masters of earlier releases do not report versions.
     let programs: Programs = operator.programs().await.unwrap_or_default();
     let mut report = Report {
         made_at: text::rfc3339(wall_ms()),

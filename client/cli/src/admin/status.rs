@@ -234,7 +234,7 @@ async fn ask_status(context: &Context, overview: Option<Overview>) -> Result<Ask
         (status, Err(error)) if error.code() == ErrorCode::WrongRole => (status?, 0),
         (status, copying) => (status?, copying?),
     };
-    // Masters of an older release do not know this query.
+    // A confined key may not read this either.
     let merges = operator.compaction_status().await.unwrap_or_default();
     // For operators only; other users see the rest.
     let inventories = operator.inventories().await.unwrap_or_default();
@@ -497,7 +497,7 @@ health    warning; for advice, run `gabion admin health`
           warning CHUNKS_UNDER: 2 chunks under-replicated
 
 MASTER  ROLE      MATCHED  LAG  CLIENTS  MASTERS  DISK FREE  VERSION  UPTIME
-m1      follower       98    2  h1:7001  h1:7101          -  0.1.0         -
+m1      follower       98    2  h1:7001  h1:7101          -  -             -
 m2      leader        100    0  h2:7001  h2:7101          -  0.2.0      40 s
 m3      follower        -    -  h3:7001  h3:7101          -  -             -
 

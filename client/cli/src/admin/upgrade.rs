@@ -138,7 +138,7 @@ m4                2  silent: gone
     }
 
     #[test]
-    fn chunkservers_count_from_level_three_on() {
+    fn an_old_or_silent_chunkserver_prevents_finishing() {
         let server = |id, level: Option<u32>, is_silent| ServerProgram {
             server: ServerId(id),
             name: format!("c{id}"),
@@ -165,7 +165,6 @@ m4                2  silent: gone
                 servers,
             )
         };
-        assert!(rising_to(2, &servers).can_finish);
         assert!(rising_to(3, &servers[..1]).can_finish);
         let mixed = rising_to(3, &servers);
         assert!(!mixed.can_finish);

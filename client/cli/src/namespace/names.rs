@@ -77,9 +77,9 @@ async fn ask(
             let version = found.version();
             Ok((found.entry, found.attributes, Some(version)))
         }
-        Err(error) if error.code() != ErrorCode::Protocol => Err(error),
-        // Masters of the first release name no versions, and a directory is shown with the time that `ls` shows.
-        _ => {
+        Err(error) => Err(error),
+        // A directory is shown with the time that `ls` shows.
+        Ok(_) => {
             let (entry, attributes) = match ahead {
                 Some(answers) => answers,
                 None => separately().await,

@@ -13,7 +13,7 @@ use gabion_protocol::config::Span;
 use gabion_protocol::messages::master::{EntryKind, TrashEntry, TrashId, TrashPage, TrashRef};
 use gabion_protocol::output::note;
 use gabion_protocol::process::wall_ms;
-use gabion_protocol::{ErrorCode, Feature, FsPath};
+use gabion_protocol::{ErrorCode, FsPath};
 use rustix::termios::isatty;
 use serde::Serialize;
 
@@ -263,8 +263,7 @@ async fn removals(context: &Context, restore: &TrashRestore) -> Result<Vec<Trash
 async fn find_within(context: &Context, path: &FsPath, at_ms: Option<i64>) -> Result<Option<TrashEntry>, Failure> {
     let path = path.clone();
     match context.client.trash_entry(&TrashRef::Within { path, at_ms }).await {
-        // Masters of earlier releases do not know this reference.
-        Err(error) if matches!(error.code(), ErrorCode::NotFound | ErrorCode::Protocol) => Ok(None),
+        Err(error) if error.code() == ErrorCode::NotFound => Ok(None),
         found => Ok(Some(found?)),
     }
 }
@@ -394,7 +393,6 @@ async fn restore_one(
 async fn can_merge(context: &Context, found: &TrashEntry, restore: &TrashRestore) -> Result<bool, Failure> {
     Ok(found.entry.is_directory()
         && restore.to.is_none()
-        && context.client.is_known_at_level(Feature::TreeRestores.level())
         && context
             .find(&found.path)
             .await?

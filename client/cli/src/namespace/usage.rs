@@ -182,9 +182,9 @@ pub(crate) async fn space(context: &Context, space: Space) -> Result<(), Failure
     let capacity = context.client.capacity(defaults).await?;
     let room = Room::of_cluster(&status, capacity.bytes_free.saturating_mul(defaults.replicas.into()));
     let record = SpaceRecord {
-        erasure_coding: savings.filter(|savings| savings.encoded_bytes > 0),
+        erasure_coding: Some(savings).filter(|savings| savings.encoded_bytes > 0),
         classes: class_rooms(context.operator.space_by_class().await?),
-        ..record(&status, room, trash, reclaimable)
+        ..record(&status, room, trash, Some(reclaimable))
     };
     print_text(space.printing.output, &record, &shown(&record, &space))
 }
@@ -297,7 +297,7 @@ mod tests {
     /// Shows a cluster in which all free space can be used.
     fn shown(status: &Status, trash: TrashTotals, reclaimable: Option<u64>, space: &Space) -> String {
         super::shown(
-            &record(status, Room::of_cluster(status, u64::MAX), trash, reclaimable),
+            &record(status, Room::of_cluster(status, u64::MAX), trash, Some(reclaimable)),
             space,
         )
     }

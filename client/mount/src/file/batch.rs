@@ -184,7 +184,7 @@ impl Batch {
     ) -> Result<Stored, Error> {
         let (cut, turn) = (self.ranges.cut_at(), turn.shared());
         let (ranges, length) = self.ranges.into_ranges();
-        let (attributes, times) = self.attributes.stamp(&context.clock);
+        let (attributes, times) = self.attributes.stamp();
         let changes = Changes {
             file: ino,
             appended: self.appended.into(),
@@ -201,7 +201,7 @@ impl Batch {
                     return changes.store(file, turn).await;
                 };
                 turn.await?;
-                let allocating = changes.allocate(context, &clients.names, allocation);
+                let allocating = changes.allocate(&clients.names, allocation);
                 Box::pin(allocating).await.map(Stored::Ranges)
             }
         };

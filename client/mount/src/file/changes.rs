@@ -24,7 +24,7 @@ pub(crate) struct Changes {
     pub(crate) ranges: Vec<RangeWrite>,
     pub(crate) length: Option<u64>,
     pub(crate) attributes: AttributeUpdate,
-    pub(crate) times: Option<MutationTimes>,
+    pub(crate) times: MutationTimes,
 }
 
 impl Changes {
@@ -50,7 +50,7 @@ impl Changes {
                 ..options.clone()
             };
             match file
-                .mutate_ranges(self.ranges.clone(), self.length, atomic, self.times, turn.clone())
+                .mutate_ranges(self.ranges.clone(), self.length, atomic, Some(self.times), turn.clone())
                 .await
             {
                 Err(error) if error.code() == ErrorCode::LimitExceeded => {}
@@ -60,7 +60,7 @@ impl Changes {
             turn.clone().await?;
             file.truncate(cut).await?;
         }
-        file.mutate_ranges(self.ranges.clone(), self.length, options, self.times, turn)
+        file.mutate_ranges(self.ranges.clone(), self.length, options, Some(self.times), turn)
             .await
             .map(Stored::Ranges)
     }

@@ -105,7 +105,7 @@ impl Filesystem {
     /// Clears setuid and setgid before an unprivileged user changes the content, if the file is known to have them.
     pub(super) async fn drop_privileges(&self, file: &Arc<OpenFile>, author: Author) -> Result<()> {
         let mut update = Update::default();
-        update.drop_privileges(&file.stat().metadata, self.context.has_atomic_calls());
+        update.drop_privileges(&file.stat().metadata);
         if update != Update::default() {
             self.update_after_edits(author, file.node, update).await?;
             self.context.kernel.drop_attributes(file.node);

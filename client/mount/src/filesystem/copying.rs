@@ -34,7 +34,7 @@ impl Filesystem {
         let entry = &source.file.stat().metadata.entry;
         let is_long = copy.length.min(entry.length.saturating_sub(copy.source_offset)) >= SHARED_BYTES_MIN;
         let is_whole = (copy.source_offset, copy.offset) == (0, 0) && copy.length >= entry.length;
-        if !self.context.has_posix() || !(is_long || is_whole) {
+        if !(is_long || is_whole) {
             return Err(Errno::EOPNOTSUPP);
         }
         let author = self
@@ -58,7 +58,7 @@ impl Filesystem {
             offset: copy.offset,
             length: copy.length,
         }));
-        if copy.user != 0 && self.context.has_atomic_calls() {
+        if copy.user != 0 {
             change.update = Update::dropping_privileges();
         }
         let sent = Instant::now();

@@ -1,7 +1,6 @@
 //! Extended attributes. Programs can use [ACLs](super::acls), and the attributes that [`is_shown_by_mounts`] accepts.
 
 use gabion_client::{AttributeChange, AttributeFilter, Metadata};
-use gabion_protocol::Feature;
 use gabion_protocol::permissions::is_shown_by_mounts;
 
 use super::tables::Filesystem;
@@ -20,7 +19,7 @@ impl Filesystem {
             .leases
             .known(place.base)
             .filter(Metadata::has_all_user_attributes);
-        known.filter(|_| !is_queued && context.client.is_known_at_level(Feature::SafeDefaults.level()))
+        known.filter(|_| !is_queued && context.client.is_upgraded())
     }
 
     /// Returns `node` with at least the attributes that `filter` selects.
@@ -65,16 +64,10 @@ impl Filesystem {
         caller: Caller,
     ) -> Result<()> {
         let (name, value) = (supported(name)?, value.to_vec());
-        let change = match (must_exist, self.context.has_atomic_calls()) {
-            (None, _) => AttributeChange::Set { name, value },
-            (Some(false), true) => AttributeChange::Create { name, value },
-            (Some(true), true) => AttributeChange::Replace { name, value },
-            // Below feature level 4, another client can get between the check and the change.
-            (Some(must_exist), false) => match (must_exist, self.xattr(node, &name, caller).await) {
-                (false, Ok(_)) => return Err(Errno::EEXIST),
-                (false, Err(Errno::ENODATA)) | (true, Ok(_)) => AttributeChange::Set { name, value },
-                (_, Err(errno)) => return Err(errno),
-            },
+        let change = match must_exist {
+            None => AttributeChange::Set { name, value },
+            Some(false) => AttributeChange::Create { name, value },
+            Some(true) => AttributeChange::Replace { name, value },
         };
         match self.change_xattr(node, change, caller.user).await {
             Err(Errno::EFBIG) => Err(Errno::ENOSPC),

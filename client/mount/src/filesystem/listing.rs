@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use gabion_client::{Metadata, MetadataPage};
-use gabion_protocol::Feature;
 use gabion_protocol::limits::LIST_PAGE_MAX;
 
 use super::tables::{Filesystem, Listing, Page};
@@ -255,7 +254,6 @@ impl Filesystem {
             read => read?,
         };
         self.expect_reads(place, after.is_none(), &found);
-        found.entries.last().inspect(|last| context.clock.learn(last));
         context.owners.learn(&found.entries).await;
         let after = after.map(str::to_owned);
         Ok(listing.page.insert(Page { after, found, asked }))
@@ -265,7 +263,7 @@ impl Filesystem {
     async fn read_stored_page(&self, place: &Place, after: Option<&str>) -> Result<MetadataPage> {
         let context = &self.context;
         let is_own_queue = context.write_back_says(|write_back| write_back.is_pending(place.base));
-        if is_own_queue || !context.client.is_known_at_level(Feature::Stall.level()) {
+        if is_own_queue {
             return Err(Errno::ENOSPC);
         }
         context

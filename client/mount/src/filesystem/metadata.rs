@@ -157,11 +157,10 @@ impl Filesystem {
             handle.sync().await?;
         }
         if drops_privileges && update.mode.is_none() {
-            let (changes_owner, has_atomic_calls) = (!update.changes.is_empty(), self.context.has_atomic_calls());
-            match changes_owner && has_atomic_calls {
-                // Another client may be setting the bits at this moment, and they must not apply to the new owner.
-                true => update.changes.push(AttributeChange::DropPrivileges),
-                false => update.drop_privileges(&self.stat(node).await?.metadata, has_atomic_calls),
+            match update.changes.is_empty() {
+                true => update.drop_privileges(&self.stat(node).await?.metadata),
+                // The owner changes. Another client may be setting the bits at this moment, and they must not apply to the new owner.
+                false => update.changes.push(AttributeChange::DropPrivileges),
             }
         }
         if update == Update::default() {

@@ -81,7 +81,7 @@ impl Filesystem {
             _ => 0,
         };
         // The kernel has allowed a setgid file for the group that it has seen. The masters must not choose another one.
-        if self.context.has_atomic_calls() && mode & SETGID == 0 {
+        if mode & SETGID == 0 {
             update.changes.push(owners.for_new(owner, None).await);
             update.changes.push(AttributeChange::InheritGroup);
         } else {
@@ -106,17 +106,11 @@ impl Filesystem {
     ) -> Result<(Stat, Option<Instant>)> {
         let author = self.context.locks.admit(user).await?;
         let place = self.child(directory, name)?.writable()?;
-        if matches!(action, EditAction::CreateSpecial { .. }) && !self.context.has_posix() {
-            return Err(Errno::EPERM);
-        }
         let (change, sent) = (self.creation(directory, action, owner).await?, Instant::now());
         let made = self.context.change(author, &place, change).await;
         let mut made = made.map_err(by_name).map_err(name_is_taken)?;
         let entry = made.entry.take().ok_or(Errno::EIO)?;
-        match entry.posix() {
-            Some(_) => self.entries_changed(&[directory], Some(&made), sent),
-            None => self.context.cache.added_entry(directory, entry.changed_ms),
-        }
+        self.entries_changed(&[directory], Some(&made), sent);
         let found = self.found(directory, &place, entry, sent).await;
         self.context.history.created(found.node);
         Ok((found, made.is_without_quota.then_some(sent)))
@@ -124,9 +118,6 @@ impl Filesystem {
 
     /// Creates a file without a name, as `O_TMPFILE` does. The caller must open it and keep it.
     pub(crate) async fn make_unnamed(&self, directory: Node, mode: u32, owner: (u32, u32), user: u32) -> Result<Stat> {
-        if !self.context.has_posix() {
-            return Err(Errno::EOPNOTSUPP);
-        }
         let author = self.context.locks.admit(user).await?;
         let place = self.context.nodes.place(directory)?.writable()?;
         let action = EditAction::CreateUnnamed { mode };
@@ -139,9 +130,6 @@ impl Filesystem {
 
     /// Gives `node` the further name `name` in `directory`.
     pub(crate) async fn link(&self, node: Node, directory: Node, name: &str, user: u32) -> Result<Stat> {
-        if !self.context.has_posix() {
-            return Err(Errno::EPERM);
-        }
         let author = self.context.locks.admit(user).await?;
         let (source, place) = (
             self.context.nodes.place(node)?,

@@ -88,7 +88,7 @@ impl Filesystem {
         }
         let change = Change {
             precondition: Some(Precondition::Inode(ino)),
-            keep_open: file.is_some() && (is_for_good || self.context.has_atomic_calls()),
+            keep_open: file.is_some(),
             ..Change::new(if is_for_good {
                 EditAction::Remove
             } else {

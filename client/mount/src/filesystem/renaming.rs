@@ -3,7 +3,6 @@
 use std::time::Instant;
 
 use gabion_client::{AttributeChange, ChangeOptions, Ino, Metadata, Precondition};
-use gabion_protocol::Feature;
 use gabion_protocol::messages::master::{Edit, EditAction, Mutated};
 
 use super::names::new_file;
@@ -26,7 +25,6 @@ impl Filesystem {
         caller: Caller,
     ) -> Result<()> {
         let whiteout = match whiteout {
-            Some(_) if !self.context.has_posix() => return Err(Errno::EINVAL),
             Some(owner) => Some(self.creation(from.0, new_file(0), owner).await?.update),
             None => None,
         };
@@ -51,7 +49,7 @@ impl Filesystem {
                 change.whiteout.clone_from(&whiteout);
                 if is_sticky {
                     self.check_sticky(caller, from, leaving).await?;
-                    self.require_moved(&mut change, leaving);
+                    change.update.changes.push(AttributeChange::RequireInode(leaving));
                 }
                 if !replaces {
                     return self.change_entries(author, &directories, &target, change).await;
@@ -64,7 +62,7 @@ impl Filesystem {
             match attempt.await {
                 Err(Errno::ESTALE) => {}
                 // After this error, `mv` would copy the files, and programs would keep writing to the removed originals.
-                Err(Errno::EXDEV) if whiteout.is_none() && self.can_move_in_parts() => {
+                Err(Errno::EXDEV) if whiteout.is_none() => {
                     return Box::pin(self.move_in_parts(author, (from.0, &source), (to, &target), replaces)).await;
                 }
                 moved => {
@@ -81,10 +79,6 @@ impl Filesystem {
             };
         }
         Err(Errno::EBUSY)
-    }
-
-    fn can_move_in_parts(&self) -> bool {
-        self.context.client.is_known_at_level(Feature::OrdinaryVersions.level())
     }
 
     /// Moves the directory at `source`, which has too many versioned files for one command.
@@ -143,9 +137,6 @@ impl Filesystem {
 
     /// Swaps two entries.
     pub(crate) async fn exchange(&self, one: (Node, &str), other: (Node, &str), caller: Caller) -> Result<()> {
-        if !self.context.has_posix() {
-            return Err(Errno::EINVAL);
-        }
         let author = self.context.locks.admit(caller.user).await?;
         let (first, second) = (
             self.child(one.0, one.1)?.writable()?,
@@ -165,7 +156,7 @@ impl Filesystem {
                     self.check_sticky(caller, one, leaving).await?;
                     self.check_sticky(caller, other, arriving).await?;
                     change.precondition = Some(Precondition::Inode(leaving));
-                    self.require_moved(&mut change, arriving);
+                    change.update.changes.push(AttributeChange::RequireInode(arriving));
                 }
                 self.change_entries(author, &[one.0, other.0], &first, change).await
             };
@@ -181,13 +172,6 @@ impl Filesystem {
             return Ok(());
         }
         Err(Errno::EBUSY)
-    }
-
-    /// Makes `change` fail with `ESTALE` unless it moves `ino` to its place. Below feature level 4, the masters cannot check that.
-    fn require_moved(&self, change: &mut Change, ino: Ino) {
-        if self.context.has_atomic_calls() {
-            change.update.changes.push(AttributeChange::RequireInode(ino));
-        }
     }
 
     /// Stores the buffered writes of what is about to leave `place`, and returns its inode. Programs publish a file by renaming

@@ -157,8 +157,6 @@ impl Filesystem {
             tokio::time::sleep(SWEEP).await;
             self.handles.all().iter().for_each(|(_, handle)| handle.sweep());
             self.context.locks.sweep();
-            // Asking makes the client learn of an upgrade before a call depends on it.
-            self.context.has_atomic_calls();
         }
     }
 

@@ -8,7 +8,7 @@ use gabion_protocol::messages::master::{FileTime, MutationTimes, SpecialFile};
 use gabion_protocol::permissions::{ACCESS_ACL, Permissions};
 
 use crate::posix::nodes::Node;
-use crate::posix::times::{Clock, Times};
+use crate::posix::times::{self, Times};
 
 /// Stands for every caller in a mount that allows ID mapping, where the kernel names none. It has no privileges.
 pub(crate) const UNKNOWN_USER: u32 = u32::MAX;
@@ -103,7 +103,7 @@ impl Update {
         self.mode.is_none_or(is_same_mode) && self.changes.iter().all(changes_nothing)
     }
 
-    /// Returns the update by which the masters clear setuid and setgid. It needs feature level 4.
+    /// Returns the update by which the masters clear setuid and setgid.
     pub(crate) fn dropping_privileges() -> Self {
         Self {
             changes: vec![AttributeChange::DropPrivileges],
@@ -111,26 +111,23 @@ impl Update {
         }
     }
 
-    /// Clears setuid and setgid if `file` was last known to have them. Unless the cluster `has_atomic_calls`, that overwrites the
-    /// other bits too.
-    pub(crate) fn drop_privileges(&mut self, file: &Metadata, has_atomic_calls: bool) {
-        match Permissions::of(file).mode_without_privileges() {
-            same if same == file.entry.mode => {}
-            _ if has_atomic_calls => self.changes.push(AttributeChange::DropPrivileges),
-            plain => self.mode = Some(plain),
+    /// Clears setuid and setgid if `file` was last known to have them.
+    pub(crate) fn drop_privileges(&mut self, file: &Metadata) {
+        if Permissions::of(file).mode_without_privileges() != file.entry.mode {
+            self.changes.push(AttributeChange::DropPrivileges);
         }
     }
 
-    /// Returns the update in the form in which it is sent at this moment. There are no times below feature level 3.
-    pub(crate) fn stamp(self, clock: &Clock) -> (AttributeUpdate, Option<MutationTimes>) {
-        let times = clock.is_exact().then(|| MutationTimes {
-            now: clock.now(),
+    /// Returns the update in the form in which it is sent at this moment.
+    pub(crate) fn stamp(self) -> (AttributeUpdate, MutationTimes) {
+        let times = MutationTimes {
+            now: times::now(),
             modified: self.modified,
             accessed: self.accessed,
-        });
+        };
         let attributes = AttributeUpdate {
             mode: self.mode,
-            modified_ms: self.modified.filter(|_| times.is_none()).map(FileTime::ms),
+            modified_ms: None,
             changes: self.changes,
         };
         (attributes, times)

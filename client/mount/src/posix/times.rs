@@ -1,12 +1,10 @@
 //! The times of files.
 //!
-//! From feature level 3 on, the cluster stores times to the nanosecond, and the mount stamps its changes with its own clock. Below
-//! that level, times are rounded down to the millisecond, and the masters stamp the changes.
+//! The cluster stores times to the nanosecond, and the mount stamps its changes with its own clock.
 //!
-//! In both cases a file is stamped when a flush is stored, which is what other machines need. On this machine, a program such as
+//! A file is stamped when a flush is stored, which is what other machines need. On this machine, a program such as
 //! `tar` may have seen the time of the write itself, and would take the later stamp for another change. [`SeenTimes`] hides it.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use gabion_client::Metadata;
@@ -14,44 +12,19 @@ use gabion_protocol::messages::master::FileTime;
 
 const NANOS_PER_MS: i128 = 1_000_000;
 
-/// Turns the times of this machine into those that the cluster can store.
-#[derive(Debug, Default)]
-pub(crate) struct Clock {
-    is_exact: AtomicBool,
+pub(crate) fn now() -> FileTime {
+    to_file_time(SystemTime::now())
 }
 
-impl Clock {
-    /// Notices whether `answer` comes from a cluster at feature level 3. The kernel looks a file up before it changes it, so the
-    /// mount knows of an upgrade in time.
-    pub(crate) fn learn(&self, answer: &Metadata) {
-        if !self.is_exact() && answer.posix().is_some() {
-            self.is_exact.store(true, Ordering::Relaxed);
-        }
-    }
-
-    /// Returns whether the cluster is known to be at feature level 3.
-    pub(crate) fn is_exact(&self) -> bool {
-        self.is_exact.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn now(&self) -> FileTime {
-        self.storable(SystemTime::now())
-    }
-
-    /// Returns `time` as precisely as the cluster stores it.
-    pub(crate) fn storable(&self, time: SystemTime) -> FileTime {
-        let nanos = match time.duration_since(UNIX_EPOCH) {
-            Ok(after) => after.as_nanos().cast_signed(),
-            Err(before) => -before.duration().as_nanos().cast_signed(),
-        };
-        let ms = nanos
-            .div_euclid(NANOS_PER_MS)
-            .clamp((-i64::MAX).into(), i64::MAX.into()) as i64;
-        match self.is_exact() {
-            true => FileTime::new(ms, nanos.rem_euclid(NANOS_PER_MS) as u32),
-            false => FileTime::from_ms(ms),
-        }
-    }
+pub(crate) fn to_file_time(time: SystemTime) -> FileTime {
+    let nanos = match time.duration_since(UNIX_EPOCH) {
+        Ok(after) => after.as_nanos().cast_signed(),
+        Err(before) => -before.duration().as_nanos().cast_signed(),
+    };
+    let ms = nanos
+        .div_euclid(NANOS_PER_MS)
+        .clamp((-i64::MAX).into(), i64::MAX.into()) as i64;
+    FileTime::new(ms, nanos.rem_euclid(NANOS_PER_MS) as u32)
 }
 
 pub(crate) fn to_system_time(time: FileTime) -> SystemTime {
@@ -118,11 +91,9 @@ mod tests {
 
     #[test]
     fn times_on_both_sides_of_1970_are_kept() {
-        let (exact, rounding) = (Clock { is_exact: true.into() }, Clock::default());
         for ms in [-i64::MAX, -1001, -1, 0, 1, i64::MAX] {
             for time in [0, 1, 999_999].map(|nanos| FileTime::new(ms, nanos)) {
-                assert_eq!(exact.storable(to_system_time(time)), time);
-                assert_eq!(rounding.storable(to_system_time(time)), FileTime::from_ms(ms));
+                assert_eq!(to_file_time(to_system_time(time)), time);
             }
         }
     }

@@ -88,7 +88,7 @@ impl<'a> SmallWrite<'a> {
 
     /// Returns the change that makes this write at the time `written_us`.
     pub(super) fn to_change(&self, tree: &Tree, written_us: u64) -> Result<QueuedChange, Obstacle> {
-        let (file, times) = (self.changes.file, self.changes.times.ok_or(Obstacle::Direct)?);
+        let (file, times) = (self.changes.file, self.changes.times);
         let inode = tree.inode(file).ok_or(Obstacle::Direct)?;
         let (offset, length) = (
             self.offset.unwrap_or(inode.metadata.entry.length),

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gabion_client::{Error, ErrorCode, Ino, QueuedChange, WriteBackSession, on_behalf_of};
-use gabion_protocol::Feature;
 use gabion_protocol::limits::{BACKLOG_INODES_MAX, HOLDER_DELEGATIONS_MAX};
 use tokio::time::{sleep, sleep_until};
 
@@ -17,7 +16,7 @@ use crate::locks::Registration;
 const IDLE_MAX: Duration = Duration::from_secs(5);
 /// The pause after a step has failed for a reason that may pass.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
-/// The pause after the mount could not register, for example because the cluster is below feature level 3.
+/// The pause after the mount could not register.
 const REGISTRATION_DELAY: Duration = Duration::from_secs(30);
 /// How often a single change is refused before it counts as lost. The first refusals may be about its chunk.
 const REFUSALS_MAX: u32 = 3;
@@ -303,7 +302,7 @@ impl Sender<'_> {
 
     /// Lets other clients remove what the queue does not change, because that may be the only way to free space for it.
     async fn report_stall(&mut self) -> Result<(), Error> {
-        if self.has_reported_stall || !self.write_back.client.is_known_at_level(Feature::Stall.level()) {
+        if self.has_reported_stall {
             return Ok(());
         }
         let (inodes, directories) = self.write_back.state.lock().stall();
@@ -336,7 +335,7 @@ impl Sender<'_> {
 
     async fn delegate(&mut self, path: Vec<Ino>) -> Result<(), Error> {
         let Some(&directory) = path.last() else { return Ok(()) };
-        let answer = self.session.delegate_with_snapshots(directory).await;
+        let answer = self.session.delegate(directory).await;
         let (state, now) = (&mut *self.write_back.state.lock(), Instant::now());
         match answer {
             // A recall may have overtaken the answer, and a direct change may have ended in doubt.

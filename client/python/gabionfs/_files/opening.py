@@ -12,7 +12,7 @@ from .compressed import CompressedLog, CompressedUpload, Compressor
 from .in_place import Edit, Log
 from .output import Output
 from .reading import BLOCK_BYTES, AsyncReadableFile, ReadableFile
-from .upload import SpooledUpload, Upload
+from .upload import Upload
 from .writing import WritableFile
 
 TextMode: TypeAlias = Literal["r", "w", "x", "a", "rt", "wt", "xt", "at", "r+", "w+", "x+", "a+"]
@@ -52,9 +52,7 @@ def _start_output(connector: Connector, path: str, mode: Mode) -> Output:
         editor, size = wait(connector.connection().edit(remote_file(path), mode.options), path)
         return CompressedLog(path, editor, size, mode.compressor) if mode.compressor else Log(path, editor, size)
     upload = run(start_upload(connector, BLOCKING, path, mode))
-    if mode.compressor:
-        return CompressedUpload(upload, mode.compressor)
-    return SpooledUpload(upload) if "+" in mode.binary and not upload.is_seekable else upload
+    return CompressedUpload(upload, mode.compressor) if mode.compressor else upload
 
 
 def open_binary(connector: Connector, path: str, mode: Mode, buffering: int) -> ReadableFile | WritableFile:

@@ -174,10 +174,7 @@ class Output:
 
     def _require_seekable(self) -> None:
         if not self.is_seekable:
-            raise io.UnsupportedOperation(f"cannot seek in {self.path}: {self._why_not_seekable()}")
-
-    def _why_not_seekable(self) -> str:
-        return "it is compressed"
+            raise io.UnsupportedOperation(f"cannot seek in {self.path}: it is compressed")
 
     async def commit(self) -> None:
         await self._end(Ending())

@@ -1,9 +1,5 @@
 """The modes `w` and `x`, in which a new file streams to the cluster and appears atomically."""
 
-import os
-import tempfile
-from collections.abc import Iterator
-
 from .._native import Writer
 from .._values import Entry
 from .._waiting import CLEANUP_SECONDS, Waiter
@@ -19,16 +15,12 @@ class Upload(Output):
 
     def __init__(self, path: str, waiter: Waiter, writer: Writer, attempt: Attempt) -> None:
         super().__init__(path, 0, waiter)
-        self.is_seekable = writer.is_seekable
         self.attempt = attempt
         self._writer = writer
         self._window = bytearray()
         self._window_start = 0
         self._sent_size = 0
         self._reserved_size = 0
-
-    def _why_not_seekable(self) -> str:
-        return "the cluster is below feature level 5; finish its upgrade, or use the mode 'w+b'"
 
     def _try_write(self, data: bytes | memoryview) -> bool:
         start, length = self.position - self._window_start, len(data)
@@ -99,42 +91,3 @@ class Upload(Output):
         if self.entry is None:
             # A failure does not matter, because the upload also ends when its lease does.
             await self.wait.ended(self._writer.abort(), CLEANUP_SECONDS)
-
-
-class SpooledUpload(Output):
-    """The modes `w+` and `x+` below feature level 5. The content stays in a local file until it is published."""
-
-    def __init__(self, upload: Upload) -> None:
-        super().__init__(upload.path)
-        self.attempt = upload.attempt
-        self._upload = upload
-        # A file object would flush or seek when a forked child closes it, and so disturb the parent.
-        with tempfile.TemporaryFile() as spool:
-            self._spool = os.dup(spool.fileno())
-
-    async def _write(self, data: bytes | memoryview) -> None:
-        done = 0
-        while done < len(data):
-            done += os.pwrite(self._spool, data[done:], self.position + done)
-        self._advance(done)
-
-    async def read(self, length: int) -> bytes:
-        return b"".join(self._pieces(self.position, self.position + length))
-
-    def _pieces(self, start: int, end: int) -> Iterator[bytes]:
-        while piece := os.pread(self._spool, min(end - start, BUFFER_BYTES), start):
-            start += len(piece)
-            yield piece
-
-    async def _truncate(self, size: int) -> None:
-        os.ftruncate(self._spool, size)
-
-    async def _finish(self, ending: Ending) -> None:
-        for piece in self._pieces(0, self.size):
-            await self._upload.write(piece)
-        await self._upload._finish(ending)
-        self.entry = self._upload.entry
-
-    async def _release(self) -> None:
-        os.close(self._spool)
-        await self._upload.discard()

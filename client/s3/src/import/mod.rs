@@ -42,9 +42,8 @@ mod walk;
 
 use std::sync::Arc;
 
+use gabion_client::Client;
 use gabion_client::terminal::Failure;
-use gabion_client::{Client, ErrorCode};
-use gabion_protocol::Feature;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
@@ -76,14 +75,6 @@ pub(crate) async fn run(options: Arguments) -> Result<(), Failure> {
     let mut config = options.cluster.config()?;
     config.memory_bytes_max = SENT_BYTES_MAX;
     let client = Client::connect(config).await?;
-    if !client.is_known_at_level(Feature::ImportedVersions.level()) {
-        let help = "finish the upgrade of the cluster; see `gabion admin upgrade status`";
-        return Err(Failure::code(
-            ErrorCode::WrongVersion,
-            "an import needs feature level 5",
-            help,
-        ));
-    }
     let source = Source::connect(&options)
         .await
         .map_err(|trouble| trouble.into_failure("read the source"))?;

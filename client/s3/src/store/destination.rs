@@ -129,9 +129,7 @@ impl<'a> Destination<'a> {
         mut changes: Vec<AttributeChange>,
     ) -> S3Result<Metadata> {
         let bucket = &self.object.bucket;
-        if bucket.client.supports_permissions().await.map_err(from_cluster)? {
-            changes.push(AttributeChange::Inherit { mode: mode.encode() });
-        }
+        changes.push(AttributeChange::Inherit { mode: mode.encode() });
         let (names, change) = (bucket.names(), self.change(changes));
         let rename = || async {
             match names

@@ -19,7 +19,6 @@ use gabion_client::{
     At, AttributeChange, AttributeFilter, AttributeUpdate, ChangeOptions, Client, DirOptions, Error, ErrorCode,
     FileReader, FsPath, Ino, Metadata, Precondition,
 };
-use gabion_protocol::Feature;
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::messages::master::Computed;
 use gabion_protocol::process::monotonic;
@@ -94,11 +93,9 @@ pub(crate) struct Object {
 }
 
 impl Store {
-    /// Creates `root` if it is missing. Fails if it is no directory, or the cluster's feature level is too low.
+    /// Creates `root` if it is missing. Fails if it is no directory.
     pub(crate) async fn open(clients: Vec<Client>, root: &FsPath) -> Result<Self, Error> {
-        let client = &clients[0];
-        client.require_change_options().await?;
-        client.create_dir_all(root).await?;
+        clients[0].create_dir_all(root).await?;
         Self::without_creating(clients, root).await
     }
 
@@ -217,7 +214,7 @@ impl Bucket {
     /// Returns the filter for everything that describes an object.
     fn all_attributes(&self) -> AttributeFilter {
         match self.is_versioned {
-            _ if self.needs_ages && self.client.is_known_at_level(Feature::SafeDefaults.level()) => {
+            _ if self.needs_ages && self.client.is_upgraded() => {
                 AttributeFilter::computed::<&str>(&[Computed::Ordinary, Computed::Versions, Computed::Age], [])
             }
             true => AttributeFilter::all_with_versions(),

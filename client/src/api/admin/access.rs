@@ -1,9 +1,9 @@
 //! Calls for operators about keys and the audit trail.
 
+use gabion_protocol::ErrorCode;
 use gabion_protocol::messages::master::{
     Admin, AuditPage, AuditQuery, KeyChange, KeyList, KeyPlan, KeyRequest, Response,
 };
-use gabion_protocol::{ErrorCode, Feature, WireError};
 
 use crate::base::error::{Context as _, unpack};
 use crate::{Error, KeyFile, Operator};
@@ -13,7 +13,7 @@ impl Operator {
     /// about keys that were merely issued.
     ///
     /// # Errors
-    /// [`ErrorCode::WrongVersion`] below feature level 3, [`ErrorCode::WrongRole`] without the key of an operator, and any
+    /// [`ErrorCode::WrongRole`] without the key of an operator, and any
     /// error of reaching the masters ([`Error`]).
     pub async fn keys(&self) -> Result<KeyList, Error> {
         let mut all = self.key_page(KeyRequest::List { after: None }).await?;
@@ -27,7 +27,7 @@ impl Operator {
     }
 
     async fn key_page(&self, request: KeyRequest) -> Result<KeyList, Error> {
-        let answer = self.ask_about_access(Admin::Keys(request)).await;
+        let answer = self.state.masters.admin(Admin::Keys(request)).await;
         unpack!(answer, Response::KeyList(page) => page).context(|| "cannot list the keys")
     }
 
@@ -45,7 +45,7 @@ impl Operator {
             KeyChange::Revoke(key) => format!("cannot revoke {key}"),
         };
         let request = KeyRequest::Change { change, apply };
-        let answer = self.ask_about_access(Admin::Keys(request)).await;
+        let answer = self.state.masters.admin(Admin::Keys(request)).await;
         unpack!(answer, Response::KeyPlan(plan) => plan).context(|| what)
     }
 
@@ -53,10 +53,10 @@ impl Operator {
     ///
     /// # Errors
     /// [`ErrorCode::InvalidArgument`] if the connection does not use TLS, or if the key is revoked or not confined to
-    /// directories; [`ErrorCode::WrongVersion`] below feature level 4; otherwise as [`Self::keys`].
+    /// directories; otherwise as [`Self::keys`].
     pub async fn issue_key(&self, name: &str) -> Result<KeyFile, Error> {
         let request = KeyRequest::Issue { name: name.to_owned() };
-        let answer = self.ask_about_access(Admin::Keys(request)).await;
+        let answer = self.state.masters.admin(Admin::Keys(request)).await;
         let key =
             unpack!(answer, Response::IssuedKey(key) => key).context(|| format!("cannot issue the key {name}"))?;
         KeyFile::from_text(&key.0).map_err(|why| Error::new(ErrorCode::Protocol, why))
@@ -68,7 +68,11 @@ impl Operator {
     /// # Errors
     /// [`ErrorCode::Timeout`] if no chunkserver has told the masters which keys are revoked, and otherwise as [`Self::keys`].
     pub async fn resume_keys(&self, apply: bool) -> Result<KeyPlan, Error> {
-        let answer = self.ask_about_access(Admin::Keys(KeyRequest::Resume { apply })).await;
+        let answer = self
+            .state
+            .masters
+            .admin(Admin::Keys(KeyRequest::Resume { apply }))
+            .await;
         unpack!(answer, Response::KeyPlan(plan) => plan).context(|| "cannot resume the client keys")
     }
 
@@ -78,31 +82,7 @@ impl Operator {
     /// # Errors
     /// As [`Self::keys`].
     pub async fn audit(&self, query: AuditQuery) -> Result<AuditPage, Error> {
-        let answer = self.ask_about_access(Admin::Audit(query)).await;
+        let answer = self.state.masters.admin(Admin::Audit(query)).await;
         unpack!(answer, Response::Audit(page) => page).context(|| "cannot read the audit trail")
-    }
-
-    /// Sends a request that needs [`Feature::Access`]. A master of an older release causes the same error code as a cluster whose
-    /// upgrade is not finished.
-    pub(super) async fn ask_about_access(&self, request: Admin) -> Result<Response, WireError> {
-        let level = match &request {
-            Admin::Keys(KeyRequest::Resume { .. }) => Feature::Suspension.level(),
-            Admin::Keys(KeyRequest::Issue { .. }) => Feature::KeyIssue.level(),
-            Admin::Shares(_) => Feature::Shares.level(),
-            Admin::Storage(_) => Feature::StorageClasses.level(),
-            Admin::Space(_) => Feature::SpaceAccounting.level(),
-            _ => Feature::Access.level(),
-        };
-        match self.state.masters.admin(request).await {
-            Err(error) if error.code == ErrorCode::Protocol => {
-                let message = format!("this operation requires feature level {level}");
-                let help =
-                    "upgrade all servers, then raise the feature level with `gabion admin upgrade finish --apply`";
-                Err(WireError::new(ErrorCode::WrongVersion, message)
-                    .why(error.message)
-                    .help(help))
-            }
-            answer => answer,
-        }
     }
 }

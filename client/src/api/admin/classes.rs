@@ -3,7 +3,7 @@
 use gabion_protocol::messages::master::{
     Admin, Call, Response, SpaceByClass, StorageAnswer, StorageCall, StorageDirectory, StorageRequest, StorageUsage,
 };
-use gabion_protocol::{ErrorCode, FsPath, StoragePolicy, WireError};
+use gabion_protocol::{FsPath, StoragePolicy, WireError};
 
 use crate::base::error::{Context as _, unpack};
 use crate::{Error, Operator};
@@ -13,7 +13,7 @@ impl Operator {
     /// that of a parent directory.
     ///
     /// # Errors
-    /// [`ErrorCode::WrongVersion`] below feature level 5, [`ErrorCode::WrongRole`] without the key of an operator, and any error of
+    /// `ErrorCode::WrongRole` without the key of an operator, and any error of
     /// reaching the masters ([`Error`]).
     pub async fn set_storage_policy(
         &self,
@@ -48,7 +48,7 @@ impl Operator {
     }
 
     async fn storage_directories(&self, request: StorageRequest) -> Result<Vec<StorageDirectory>, WireError> {
-        let answer = self.ask_about_access(Admin::Storage(request)).await;
+        let answer = self.state.masters.admin(Admin::Storage(request)).await;
         unpack!(answer, Response::Storage(StorageAnswer::Policies(policies)) => policies)
     }
 
@@ -63,7 +63,7 @@ impl Operator {
                 path: path.clone(),
                 cursor: next,
             };
-            let answer = self.ask_about_access(Admin::Storage(request)).await;
+            let answer = self.state.masters.admin(Admin::Storage(request)).await;
             let part = unpack!(answer, Response::Storage(StorageAnswer::Surveyed { policy, usage, cursor }) => (policy, usage, cursor));
             let (policy, usage, cursor) = part.context(|| format!("cannot determine where {path} is stored"))?;
             total += usage;
@@ -74,15 +74,13 @@ impl Operator {
         }
     }
 
-    /// Returns the cluster's space in each class. Both are empty below feature level 5.
+    /// Returns the cluster's space in each class.
     ///
     /// # Errors
     /// Any error of reaching the masters ([`Error`]).
     pub async fn space_by_class(&self) -> Result<SpaceByClass, Error> {
-        match self.state.masters.ask(Call::Storage(StorageCall::Space)).await {
-            Err(error) if error.code == ErrorCode::Protocol => Ok(SpaceByClass::default()),
-            answer => unpack!(answer, Response::Storage(StorageAnswer::Space(space)) => space)
-                .context(|| "cannot determine the space of the storage classes"),
-        }
+        let answer = self.state.masters.ask(Call::Storage(StorageCall::Space)).await;
+        unpack!(answer, Response::Storage(StorageAnswer::Space(space)) => space)
+            .context(|| "cannot determine the space of the storage classes")
     }
 }

@@ -1,6 +1,5 @@
 //! Calls for operators about disks and single chunks.
 
-use gabion_protocol::ErrorCode;
 use gabion_protocol::ids::{ChunkId, ServerId};
 use gabion_protocol::messages::master::{Admin, ChunkInfo, ChunkReport, Query, Response, ServerDisks};
 
@@ -17,11 +16,6 @@ impl Operator {
         loop {
             let after = all.last().map(|last| last.server);
             let answer = self.state.masters.admin(Admin::DiskPage { after }).await;
-            // Masters of earlier releases send the whole list in one message.
-            if answer.as_ref().is_err_and(|error| error.code == ErrorCode::Protocol) {
-                let answer = self.state.masters.admin(Admin::DiskStatus).await;
-                return unpack!(answer, Response::Disks(servers) => servers).context(|| "cannot list the disks");
-            }
             let page = unpack!(answer, Response::DiskPage { servers, more } => (servers, more));
             let (servers, more) = page.context(|| "cannot list the disks")?;
             all.extend(servers);

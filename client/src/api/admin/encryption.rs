@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use gabion_protocol::ErrorCode;
 use gabion_protocol::messages::master::{Call, DiskEncryption, EncryptionAnswer, EncryptionCall, Response};
 
 use crate::base::error::{Context as _, unpack};
@@ -11,25 +10,22 @@ use crate::{Client, Error, Operator};
 const CANNOT: &str = "cannot find out whether the disks are encrypted";
 
 impl Client {
-    /// Returns whether the operator expects encrypted disks, and no server reports another one. It is false below feature level 4.
+    /// Returns whether the operator expects encrypted disks, and no server reports another one.
     ///
     /// # Errors
     /// Any error of reaching the masters ([`Error`]).
     pub async fn is_encrypted_at_rest(&self) -> Result<bool, Error> {
-        match self
+        let answer = self
             .state
             .masters
             .ask(Call::Encryption(EncryptionCall::IsComplete))
-            .await
-        {
-            Err(error) if error.code == ErrorCode::Protocol => Ok(false),
-            answer => unpack!(answer, Response::Encryption(EncryptionAnswer::IsComplete(is)) => is).context(|| CANNOT),
-        }
+            .await;
+        unpack!(answer, Response::Encryption(EncryptionAnswer::IsComplete(is)) => is).context(|| CANNOT)
     }
 }
 
 impl Operator {
-    /// Returns the encryption of the chunkservers' disks by their ids. Servers of earlier releases report none.
+    /// Returns the encryption of the chunkservers' disks by their ids.
     ///
     /// # Errors
     /// `ErrorCode::WrongRole` without the key of an operator, and any error of reaching the masters ([`Error`]).
@@ -37,12 +33,9 @@ impl Operator {
         let (mut disks, mut after) = (BTreeMap::new(), None);
         loop {
             let call = Call::Encryption(EncryptionCall::Reports { after });
-            let page = match self.state.masters.ask(call).await {
-                Err(error) if error.code == ErrorCode::Protocol => Vec::new(),
-                answer => {
-                    unpack!(answer, Response::Encryption(EncryptionAnswer::Reports(page)) => page).context(|| CANNOT)?
-                }
-            };
+            let answer = self.state.masters.ask(call).await;
+            let page =
+                unpack!(answer, Response::Encryption(EncryptionAnswer::Reports(page)) => page).context(|| CANNOT)?;
             let Some(last) = page.last() else { return Ok(disks) };
             after = Some(last.server);
             disks.extend(page.into_iter().flat_map(|report| report.disks));

@@ -32,7 +32,7 @@ impl Operator {
     /// leader chooses one that suits the cluster. Returns the new policy.
     ///
     /// # Errors
-    /// [`ErrorCode::TooFewServers`] if the scheme does not fit the cluster, [`ErrorCode::WrongVersion`] below feature level 3,
+    /// [`ErrorCode::TooFewServers`] if the scheme does not fit the cluster,
     /// [`ErrorCode::WrongRole`] without the key of an operator, and any error of reaching the masters ([`Error`]).
     pub async fn set_erasure_policy(
         &self,
@@ -81,7 +81,7 @@ impl Operator {
     }
 
     async fn policies(&self, request: ErasureRequest) -> Result<Vec<DirectoryPolicy>, WireError> {
-        let answer = self.ask_about_access(Admin::Erasure(request)).await;
+        let answer = self.state.masters.admin(Admin::Erasure(request)).await;
         unpack!(answer, Response::Erasure(ErasureAnswer::Policies(policies)) => policies)
     }
 
@@ -114,7 +114,11 @@ impl Operator {
     ) -> Result<(Option<DirectoryPolicy>, ErasureUsage), WireError> {
         let (mut total, mut next) = (ErasureUsage::default(), None);
         loop {
-            let answer = self.ask_about_access(Admin::Erasure(request(path.clone(), next))).await;
+            let answer = self
+                .state
+                .masters
+                .admin(Admin::Erasure(request(path.clone(), next)))
+                .await;
             let (policy, usage, cursor) = unpack!(answer, Response::Erasure(ErasureAnswer::Surveyed { policy, usage, cursor }) => (policy, usage, cursor))?;
             total += usage;
             if cursor.is_none() {
@@ -130,22 +134,22 @@ impl Operator {
     /// The reason why the leader refuses a stripe; otherwise as [`Self::set_erasure_policy`].
     pub async fn attach_stripes(&self, stripes: Vec<LostStripe>) -> Result<(), Error> {
         let answer = self
-            .ask_about_access(Admin::Erasure(ErasureRequest::Attach(stripes)))
+            .state
+            .masters
+            .admin(Admin::Erasure(ErasureRequest::Attach(stripes)))
             .await;
         unpack!(answer, Response::Erasure(ErasureAnswer::Done) => ())
             .context(|| "cannot reattach the shards of encoded chunks")
     }
 
-    /// Returns what erasure coding saves in the whole cluster; `None` if the masters are too old to know it.
+    /// Returns what erasure coding saves in the whole cluster.
     ///
     /// # Errors
     /// Any error of reaching the masters ([`Error`]).
-    pub async fn erasure_savings(&self) -> Result<Option<ErasureSavings>, Error> {
+    pub async fn erasure_savings(&self) -> Result<ErasureSavings, Error> {
         let what = || "cannot determine how much space erasure coding saves";
-        match self.state.masters.query(Query::ErasureSavings).await {
-            Err(error) if error.code == ErrorCode::Protocol => Ok(None),
-            answer => unpack!(answer, Response::ErasureSavings(savings) => Some(savings)).context(what),
-        }
+        let answer = self.state.masters.query(Query::ErasureSavings).await;
+        unpack!(answer, Response::ErasureSavings(savings) => savings).context(what)
     }
 
     /// Returns the stripe that `chunk` has, or of which it is a shard.
@@ -153,11 +157,8 @@ impl Operator {
     /// # Errors
     /// A refusal if the key does not manage `/`, and any error of reaching the masters ([`Error`]).
     pub async fn stripe(&self, chunk: ChunkId) -> Result<Option<StripeInfo>, Error> {
-        let stripe = match self.state.masters.query(Query::Stripe { chunk }).await {
-            // Masters that do not know the query have no stripes.
-            Err(error) if error.code == ErrorCode::Protocol => Ok(None),
-            answer => unpack!(answer, Response::Stripe(stripe) => stripe.map(|stripe| *stripe)),
-        };
+        let answer = self.state.masters.query(Query::Stripe { chunk }).await;
+        let stripe = unpack!(answer, Response::Stripe(stripe) => stripe.map(|stripe| *stripe));
         let stripe = stripe.context(|| format!("cannot look up the stripe of chunk {chunk}"))?;
         if let Some(stripe) = &stripe {
             self.state.servers.learn(stripe.servers.clone());

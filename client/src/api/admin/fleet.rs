@@ -1,8 +1,8 @@
 //! Calls for operators about chunkservers: their admin states, and the balance between them.
 
+use gabion_protocol::StateTime;
 use gabion_protocol::ids::ServerId;
 use gabion_protocol::messages::master::{AdminStateChange, BalancePlan, Op, Query, Response, ServerPlan, ServerState};
-use gabion_protocol::{ErrorCode, StateTime};
 
 use crate::base::error::{Context as _, unpack};
 use crate::{Error, Operator};
@@ -37,10 +37,6 @@ impl Operator {
     /// As [`Self::server_plan`].
     pub async fn estimate_server_plan(&self, server: ServerId) -> Result<(ServerPlan, bool), Error> {
         let answer = self.state.masters.query(Query::ServerEstimate { server }).await;
-        // Masters of earlier releases cannot estimate.
-        if answer.as_ref().is_err_and(|error| error.code == ErrorCode::Protocol) {
-            return Ok((self.server_plan(server).await?, true));
-        }
         unpack!(answer, Response::ServerEstimate { plan, is_exact } => (*plan, is_exact))
             .context(|| format!("cannot inspect chunkserver number {server}"))
     }

@@ -3,13 +3,11 @@
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
-use gabion_protocol::ErrorCode;
 use gabion_protocol::config::Span;
-use gabion_protocol::health::{EventPage, EventsFrom, Overview, assess_status};
-use gabion_protocol::messages::master::{Admin, Call, Freshness, Query, Response};
-use gabion_protocol::process::wall_ms;
+use gabion_protocol::health::{EventPage, EventsFrom, Overview};
+use gabion_protocol::messages::master::{Admin, Call, Freshness, Response};
 
-use crate::base::error::{Context as _, unexpected_from_master, unpack};
+use crate::base::error::{Context as _, unpack};
 use crate::{Error, Operator};
 
 /// Longest wait for the leader's answer, before that of another master is taken: longer than an election.
@@ -17,8 +15,7 @@ const LEADER_MAX: Duration = Duration::from_secs(4);
 
 impl Operator {
     /// Returns the state of the cluster, with its findings. Without a leader it returns what the most advanced master that
-    /// answers knows itself; use [`Client::connect_lazily`](crate::Client::connect_lazily) to get that far. Of masters of
-    /// the first release it returns what their status shows.
+    /// answers knows itself; use [`Client::connect_lazily`](crate::Client::connect_lazily) to get that far.
     ///
     /// # Errors
     /// [`ErrorCode::WrongRole`] without the key of an operator, and [`ErrorCode::Unreachable`] if no master answers.
@@ -50,25 +47,14 @@ impl Operator {
             return Ok(best);
         }
         // This waits for a master to come back, or says of each why it gave no answer.
-        let answer = match masters.ask(request.clone()).await {
-            Err(error) if error.code == ErrorCode::Protocol => {
-                let status = |freshness| Call::query(Query::Status, freshness);
-                masters.ask_leader_or_any(status, LEADER_MAX).await
-            }
-            answer => answer,
-        };
-        match answer.context(what)? {
-            Response::Overview(overview) => Ok(*overview),
-            Response::Status(status) => Ok(assess_status(*status, wall_ms())),
-            _ => Err(unexpected_from_master()).context(what),
-        }
+        let answer = masters.ask(request.clone()).await;
+        unpack!(answer, Response::Overview(overview) => *overview).context(what)
     }
 
     /// Returns the page of events that begins at `from`. Without a leader it comes from any master, and may lack the
     /// newest events.
     ///
     /// # Errors
-    /// [`ErrorCode::WrongVersion`] or [`ErrorCode::Protocol`] until the upgrade from the first release is finished;
     /// [`ErrorCode::WrongRole`] without the key of an operator, and any error of reaching the masters ([`Error`]).
     pub async fn events(&self, from: EventsFrom) -> Result<EventPage, Error> {
         let request = |freshness: Freshness| Call::Admin(Admin::Events { from, freshness });

@@ -11,7 +11,7 @@ impl Operator {
     /// Returns the mounts that take file locks, the oldest first. With `file`, only those with locks on that file are returned.
     ///
     /// # Errors
-    /// `ErrorCode::Protocol` if a master runs an older release; `ErrorCode::WrongRole` without the key of an operator, and
+    /// `ErrorCode::WrongRole` without the key of an operator, and
     /// any error of reaching the masters ([`Error`]).
     pub async fn holders(&self, file: Option<Ino>) -> Result<Vec<HolderInfo>, Error> {
         let mut all: Vec<HolderInfo> = Vec::new();

@@ -153,17 +153,14 @@ impl Operator {
     }
 
     /// Returns how many bytes will soon be free on the chunkservers, approximately: replicas of removed and replaced
-    /// files that are being deleted, or will be within a minute after their last reader. `None` if the masters run a
-    /// release that cannot tell.
+    /// files that are being deleted, or will be within a minute after their last reader.
     ///
     /// # Errors
     /// Any error of reaching the masters ([`Error`]).
-    pub async fn reclaimable(&self) -> Result<Option<u64>, Error> {
+    pub async fn reclaimable(&self) -> Result<u64, Error> {
         let what = || "cannot determine how much space is being reclaimed";
-        match self.state.masters.query(Query::Reclaimable).await {
-            Err(error) if error.code == ErrorCode::Protocol => Ok(None),
-            answer => unpack!(answer, Response::Reclaimable { bytes } => Some(bytes)).context(what),
-        }
+        let answer = self.state.masters.query(Query::Reclaimable).await;
+        unpack!(answer, Response::Reclaimable { bytes } => bytes).context(what)
     }
 
     /// Makes a chunkserver read its replica again from disk, and returns what it found.

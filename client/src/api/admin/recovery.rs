@@ -62,8 +62,8 @@ impl Operator {
     /// Has `master` make a copy of its state that contains the log up to `index`, and waits until the copy is ready.
     ///
     /// # Errors
-    /// [`ErrorCode::Busy`] if the master does not reach `index` within [`crate::Config::wait`], [`ErrorCode::Protocol`] if it
-    /// is older than version 0.2.0, [`ErrorCode::WrongRole`] without the key of an operator, and any error of reaching it.
+    /// [`ErrorCode::Busy`] if the master does not reach `index` within [`crate::Config::wait`],
+    /// [`ErrorCode::WrongRole`] without the key of an operator, and any error of reaching it.
     pub async fn export_state(&self, master: MasterId, index: u64) -> Result<StateExport, Error> {
         let (export, until) = (random(), Instant::now() + self.state.config.wait);
         let mut files = Vec::new();
@@ -108,7 +108,7 @@ impl Operator {
     /// Tells the cluster that a backup is complete, so that its health checks know the age of the last one.
     ///
     /// # Errors
-    /// [`ErrorCode::WrongVersion`] below feature level 3, [`ErrorCode::WrongRole`] without the key of an operator, and any
+    /// [`ErrorCode::WrongRole`] without the key of an operator, and any
     /// error of reaching the masters ([`Error`]).
     pub async fn record_backup(&self) -> Result<(), Error> {
         self.request(

@@ -9,10 +9,9 @@ impl Operator {
     /// Returns which root keys the masters hold, and who still uses keys from an old one.
     ///
     /// # Errors
-    /// `ErrorCode::WrongVersion` below feature level 3; `ErrorCode::Protocol` if a master runs an older release;
     /// `ErrorCode::WrongRole` without the key of an operator, and any error of reaching the masters ([`Error`]).
     pub async fn root_status(&self) -> Result<RootStatus, Error> {
-        let answer = self.ask_about_access(Admin::Roots(RootRequest::Status)).await;
+        let answer = self.state.masters.admin(Admin::Roots(RootRequest::Status)).await;
         unpack!(answer, Response::Roots(status) => status).context(|| "cannot read the status of the root keys")
     }
 
@@ -24,7 +23,7 @@ impl Operator {
     /// key have been used within the last day and `force` is false; otherwise as [`Self::root_status`].
     pub async fn retire_old_roots(&self, force: bool, apply: bool) -> Result<RootStatus, Error> {
         let request = Admin::Roots(RootRequest::Retire { force, apply });
-        let answer = self.ask_about_access(request).await;
+        let answer = self.state.masters.admin(request).await;
         unpack!(answer, Response::Roots(status) => status).context(|| "cannot retire the old root key")
     }
 }

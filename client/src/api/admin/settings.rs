@@ -9,7 +9,7 @@ impl Operator {
     /// Returns the setting `key`, or all of the masters' settings, with the values in effect and where they come from.
     ///
     /// # Errors
-    /// `ErrorCode::InvalidArgument` if there is no such setting; `ErrorCode::Protocol` if a master runs an older release;
+    /// `ErrorCode::InvalidArgument` if there is no such setting;
     /// `ErrorCode::WrongRole` without the key of an operator, and any error of reaching the masters ([`Error`]).
     pub async fn settings(&self, key: Option<&str>) -> Result<SettingList, Error> {
         let key = key.map(str::to_owned);
@@ -22,7 +22,7 @@ impl Operator {
     ///
     /// # Errors
     /// `ErrorCode::InvalidArgument` if the value is not valid, or the setting cannot change while the cluster runs;
-    /// `ErrorCode::WrongVersion` below feature level 3; otherwise as [`Self::settings`].
+    /// As [`Self::settings`].
     pub async fn change_setting(&self, key: &str, value: Option<&str>, apply: bool) -> Result<SettingChange, Error> {
         let (key, value) = (key.to_owned(), value.map(str::to_owned));
         let answer = self

@@ -10,10 +10,14 @@ impl Operator {
     /// added up at `depth` names below the root, but at no more than three.
     ///
     /// # Errors
-    /// `ErrorCode::WrongVersion` if the leader runs an older release; `ErrorCode::WrongRole` without the key of an operator, and
+    /// `ErrorCode::WrongRole` without the key of an operator, and
     /// any error of reaching the masters ([`Error`]).
     pub async fn top(&self, depth: u8) -> Result<Top, Error> {
-        let answer = self.ask_about_access(Admin::Shares(ShareRequest::Top { depth })).await;
+        let answer = self
+            .state
+            .masters
+            .admin(Admin::Shares(ShareRequest::Top { depth }))
+            .await;
         unpack!(answer, Response::Shares(ShareAnswer::Top(top)) => top).context(|| "cannot read the leader's load")
     }
 
@@ -22,7 +26,7 @@ impl Operator {
     /// # Errors
     /// As [`Self::top`].
     pub async fn key_limits(&self) -> Result<Vec<(String, KeyLimit)>, Error> {
-        let answer = self.ask_about_access(Admin::Shares(ShareRequest::Limits)).await;
+        let answer = self.state.masters.admin(Admin::Shares(ShareRequest::Limits)).await;
         unpack!(answer, Response::Shares(ShareAnswer::Limits(all)) => all).context(|| "cannot list the limits of keys")
     }
 
@@ -31,11 +35,13 @@ impl Operator {
     ///
     /// # Errors
     /// `ErrorCode::InvalidArgument` for an invalid name or share; `ErrorCode::LimitExceeded` if too many keys have a limit;
-    /// `ErrorCode::WrongVersion` below feature level 5; otherwise as [`Self::top`].
+    /// As [`Self::top`].
     pub async fn limit_key(&self, name: &str, limit: KeyLimit, apply: bool) -> Result<KeyLimit, Error> {
         let name = name.to_owned();
         let answer = self
-            .ask_about_access(Admin::Shares(ShareRequest::Limit { name, limit, apply }))
+            .state
+            .masters
+            .admin(Admin::Shares(ShareRequest::Limit { name, limit, apply }))
             .await;
         unpack!(answer, Response::Shares(ShareAnswer::FormerLimit(old)) => old).context(|| "cannot limit the key")
     }

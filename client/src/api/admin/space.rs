@@ -14,13 +14,15 @@ impl Operator {
     /// Returns all quotas with their use, in the order of their paths. Those of removed directories are left out.
     ///
     /// # Errors
-    /// `ErrorCode::WrongVersion` if the masters do not support feature level 5, `ErrorCode::WrongRole` without the key of an
+    /// `ErrorCode::WrongRole` without the key of an
     /// operator, and any error of reaching the masters ([`Error`]).
     pub async fn quotas(&self) -> Result<Vec<DirectoryQuota>, Error> {
         let (mut all, mut after) = (Vec::<DirectoryQuota>::new(), None);
         loop {
             let answer = self
-                .ask_about_access(Admin::Space(SpaceRequest::Quotas { after }))
+                .state
+                .masters
+                .admin(Admin::Space(SpaceRequest::Quotas { after }))
                 .await;
             let page = unpack!(answer, Response::Space(SpaceAnswer::Quotas { quotas, next }) => (quotas, next));
             let (quotas, next) = page.context(|| "cannot list the quotas")?;
@@ -42,7 +44,7 @@ impl Operator {
         let (what, began) = (|| "cannot determine what fills the disks", monotonic());
         // The leader delays its answer while it counts.
         loop {
-            let answer = self.ask_about_access(Admin::Space(SpaceRequest::Breakdown)).await;
+            let answer = self.state.masters.admin(Admin::Space(SpaceRequest::Breakdown)).await;
             let found =
                 unpack!(answer, Response::Space(SpaceAnswer::Breakdown { last, is_counting }) => (last, is_counting));
             let (last, is_counting) = found.context(what)?;
@@ -62,7 +64,7 @@ impl Operator {
     /// # Errors
     /// As [`Self::quotas`].
     pub async fn space_growth(&self) -> Result<Growth, Error> {
-        let answer = self.ask_about_access(Admin::Space(SpaceRequest::History)).await;
+        let answer = self.state.masters.admin(Admin::Space(SpaceRequest::History)).await;
         let history = unpack!(answer, Response::Space(SpaceAnswer::History(history)) => history);
         let history = history.context(|| "cannot read the history of the space in use")?;
         let (overview, mut capacity) = (self.overview().await?, Capacity::default());
@@ -83,7 +85,9 @@ impl Operator {
         loop {
             let snapshots = snapshots.to_vec();
             let answer = self
-                .ask_about_access(Admin::Space(SpaceRequest::Removal {
+                .state
+                .masters
+                .admin(Admin::Space(SpaceRequest::Removal {
                     snapshots,
                     revision,
                     cursor,

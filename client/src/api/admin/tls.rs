@@ -10,10 +10,10 @@ impl Operator {
     /// Returns the cluster's TLS mode, and who would be refused if TLS were required.
     ///
     /// # Errors
-    /// `ErrorCode::Protocol` if a master runs an older release; `ErrorCode::WrongRole` without the key of an operator, and
+    /// `ErrorCode::WrongRole` without the key of an operator, and
     /// any error of reaching the masters ([`Error`]).
     pub async fn tls_status(&self) -> Result<TlsStatus, Error> {
-        let answer = self.ask_about_access(Admin::TlsStatus).await;
+        let answer = self.state.masters.admin(Admin::TlsStatus).await;
         unpack!(answer, Response::Tls(status) => status).context(|| "cannot read the TLS mode")
     }
 
@@ -22,9 +22,9 @@ impl Operator {
     ///
     /// # Errors
     /// `ErrorCode::Conflict` if chunkservers cannot use TLS, or if keys have recently connected without it and `force` is
-    /// false; `ErrorCode::WrongVersion` below feature level 3; otherwise as [`Self::tls_status`].
+    /// false; otherwise as [`Self::tls_status`].
     pub async fn set_tls_mode(&self, mode: TlsMode, force: bool, apply: bool) -> Result<TlsStatus, Error> {
-        let answer = self.ask_about_access(Admin::SetTls { mode, force, apply }).await;
+        let answer = self.state.masters.admin(Admin::SetTls { mode, force, apply }).await;
         unpack!(answer, Response::Tls(status) => status).context(|| "cannot change the TLS mode")
     }
 }

@@ -5,22 +5,21 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::future::{OptionFuture, join_all};
+use futures_util::future::OptionFuture;
 use gabion_protocol::config::Span;
 use gabion_protocol::limits::{LEASE_MS, NOTICE_CACHE_MS_MAX, NOTICE_POLL_MS};
 use gabion_protocol::messages::Answer;
-use gabion_protocol::messages::master::compat::polls;
 use gabion_protocol::messages::master::{
     Call, HolderNews, HolderPoll, LeasePoll, LeaseRenewal, LeaseRequest, NoticePoll, Notices, Poll, PollAnswer,
-    Recalls, Receipt, SubscriptionId,
+    Recalls, Receipt, Response, SubscriptionId,
 };
-use gabion_protocol::{ErrorCode, Feature, WireError};
+use gabion_protocol::{ErrorCode, WireError};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 
 use super::holder::HolderStatus;
 use crate::base::clock::Timestamp;
-use crate::base::error::unexpected_from_master;
+use crate::base::error::unpack;
 use crate::connections::masters::Masters;
 use crate::{Client, Error, Holder};
 
@@ -93,20 +92,7 @@ impl Channel {
     /// Polls the leader until the future is dropped. `outdated` gets the notices, and also the inodes whose leases have ended, because
     /// the leader sends no notices about those.
     pub async fn run(&self, outdated: &(dyn Fn(Notices) + Sync)) -> Infallible {
-        let polling = async {
-            let upgraded = async {
-                while !self.can_combine_topics() {
-                    sleep(IDLE_WAIT).await;
-                }
-            };
-            let separately = TOPICS.chunks(1).map(|topic| Poller::new(self, topic, outdated).run());
-            tokio::select! {
-                biased;
-                () = upgraded => {}
-                _ = join_all(separately) => {}
-            }
-            Poller::new(self, &TOPICS, outdated).run().await
-        };
+        let polling = Poller::new(self, &TOPICS, outdated).run();
         let reporting = async {
             loop {
                 outdated(self.masters.leases.ended().await);
@@ -146,10 +132,6 @@ impl Channel {
                 listener.status.masters.connect_spares();
             }
         }
-    }
-
-    fn can_combine_topics(&self) -> bool {
-        self.masters.has_reached(Feature::MountChannel.level())
     }
 }
 
@@ -252,7 +234,7 @@ impl<'a> Poller<'a> {
             answer = self.ask(masters, poll, wait) => answer,
             Some(()) = OptionFuture::from(leases_needed) => return,
             Some(()) = OptionFuture::from(holder_needed) => return,
-            _ = listeners.changed(), if self.topics != [Topic::Notices] => return,
+            _ = listeners.changed() => return,
         };
         self.apply(answer, listener.as_ref(), sent);
     }
@@ -268,12 +250,8 @@ impl<'a> Poller<'a> {
         }
         let request = poll.clone().wait_ms(wait.as_micros().div_ceil(1000) as u64);
         tracing::debug!(wait_ms = request.wait_ms, "polling the leader");
-        let call = match self.channel.can_combine_topics() {
-            true => Call::Poll(request),
-            false => polls::downgrade(request),
-        };
-        let answer = masters.ask_patiently(call, wait).await;
-        let answer = answer.and_then(|response| polls::upgrade_answer(response).ok_or_else(unexpected_from_master));
+        let answer = masters.ask_patiently(Call::Poll(request), wait).await;
+        let answer = unpack!(answer, Response::Polled(answer) => *answer);
         answer.unwrap_or_else(|error| {
             PollAnswer::default()
                 .leases(poll.leases.map(|_| Err(error.clone())))

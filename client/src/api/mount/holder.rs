@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use gabion_protocol::WireError;
 use gabion_protocol::ids::HolderId;
 use gabion_protocol::limits::{HOLDER_DESCRIPTION_BYTES_MAX, HOLDER_SILENCE_MS, HOLDER_TRUST_MS, LOCK_POLL_MS};
 use gabion_protocol::locks::{LockRange, LockRanges, LockScope, LockTarget};
@@ -11,7 +12,6 @@ use gabion_protocol::messages::master::{
     Call, GrantChange, HolderCommand, LockProbe, LockRequest, Op, Recall, Response,
 };
 use gabion_protocol::text::cut;
-use gabion_protocol::{ErrorCode, WireError};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
@@ -61,7 +61,7 @@ impl HolderStatus {
 
 /// A registration with the masters under which a mount is granted ranges of files.
 ///
-/// Its owner must pass it to [`crate::Channel::listen`]. Every call fails with [`ErrorCode::HolderEnded`] once the masters have
+/// Its owner must pass it to [`crate::Channel::listen`]. Every call fails with `ErrorCode::HolderEnded` once the masters have
 /// evicted the holder, and otherwise with any error of reaching the masters.
 #[derive(Debug)]
 pub struct Holder {
@@ -81,17 +81,14 @@ impl Client {
     /// Any error of reaching the masters ([`Error`]).
     #[doc(hidden)]
     pub async fn lock_scope(&self) -> Result<LockScope, Error> {
-        match self.state.masters.ask(Call::Locks(LockRequest::Scope)).await {
-            // Masters that do not know the request keep no locks.
-            Err(error) if error.code == ErrorCode::Protocol => Ok(LockScope::Local),
-            answer => unpack!(answer, Response::LockScope(scope) => scope).context(|| "cannot read `cluster.locks`"),
-        }
+        let answer = self.state.masters.ask(Call::Locks(LockRequest::Scope)).await;
+        unpack!(answer, Response::LockScope(scope) => scope).context(|| "cannot read `cluster.locks`")
     }
 
     /// Registers this process as a holder of file locks.
     ///
     /// # Errors
-    /// [`ErrorCode::LimitExceeded`] if the cluster has too many holders, and any error of reaching the masters ([`Error`]).
+    /// `ErrorCode::LimitExceeded` if the cluster has too many holders, and any error of reaching the masters ([`Error`]).
     #[doc(hidden)]
     pub async fn open_holder(&self) -> Result<Holder, Error> {
         let system = rustix::system::uname();
@@ -156,7 +153,7 @@ impl Client {
     }
 
     /// Returns a client that can change nothing once `holder` has ended. A command that then fails with
-    /// [`ErrorCode::HolderEnded`] has not run, and never will. The two clients share their memory limit.
+    /// `ErrorCode::HolderEnded` has not run, and never will. The two clients share their memory limit.
     #[doc(hidden)]
     #[must_use]
     pub fn fenced_by(&self, holder: &Holder) -> Self {

@@ -9,11 +9,11 @@ use crate::data::edit::command;
 use crate::{Client, Error};
 
 impl Client {
-    /// Carries `edit` out. With `times` it is sent as a mutation, which needs feature level 3. Without them it is sent as it is,
+    /// Carries `edit` out. With `times` it is sent as a mutation. Without them it is sent as it is,
     /// and the result has neither directories nor computed attributes.
     ///
     /// # Errors
-    /// As the call of [`crate::At`] that sends the same edit; [`crate::ErrorCode::WrongVersion`] if the level is too low.
+    /// As the call of [`crate::At`] that sends the same edit.
     #[doc(hidden)]
     pub async fn mutate(&self, edit: Edit, times: Option<MutationTimes>) -> Result<Mutated, Error> {
         let keeps_open = edit.options.keep_open;
@@ -21,7 +21,7 @@ impl Client {
         Ok(mutated(answer, keeps_open)?)
     }
 
-    /// Carries out all `mutations` or none, and returns the result of the last one. This needs feature level 3.
+    /// Carries out all `mutations` or none, and returns the result of the last one.
     ///
     /// # Errors
     /// As [`Self::mutate`].
@@ -33,22 +33,12 @@ impl Client {
         )?)
     }
 
-    /// Returns whether the cluster is known to be at feature level `level` or higher. The client learns the level with its first
-    /// command. This never waits, so the first call after an upgrade may still return `false`.
+    /// Returns whether the cluster is known to have the feature level of this release. This never waits: the client learns of a
+    /// finished upgrade from the next reply.
     #[doc(hidden)]
     #[must_use]
-    pub fn is_known_at_level(&self, level: u32) -> bool {
-        self.state.masters.has_reached(level)
-    }
-
-    /// Returns whether the masters keep ACLs in step with modes, and let new files inherit permissions.
-    ///
-    /// # Errors
-    /// Any error of reaching the masters ([`Error`]).
-    #[doc(hidden)]
-    pub async fn supports_permissions(&self) -> Result<bool, Error> {
-        self.state.masters.session().await?;
-        Ok(self.is_known_at_level(gabion_protocol::Feature::Permissions.level()))
+    pub fn is_upgraded(&self) -> bool {
+        self.state.masters.is_upgraded()
     }
 
     /// Returns the mode for a copy of a file that has this `mode`.

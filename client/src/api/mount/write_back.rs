@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use gabion_protocol::messages::master::{Delegated, Op, Response, WriteBack};
-use gabion_protocol::{Feature, Ino, WireError};
+use gabion_protocol::{Ino, WireError};
 use parking_lot::Mutex;
 
 use crate::api::mount::holder::{HolderStatus, WriteBackCounters};
@@ -39,23 +39,9 @@ impl Client {
 
 #[allow(clippy::missing_errors_doc, reason = "the type's documentation covers all calls")]
 impl WriteBackSession {
-    /// Asks for the delegation of `directory`. Fails with [`crate::ErrorCode::Conflict`] if the masters refuse.
-    pub async fn delegate(&mut self, directory: Ino) -> Result<Delegated, Error> {
-        let process = self.client.state.masters.dialer().incarnation;
-        let step = |version| WriteBack::Delegate {
-            version,
-            directory,
-            process,
-        };
-        Ok(unpack!(self.step(step).await, Response::Delegated(delegated) => *delegated)?)
-    }
-
-    /// Does what [`Self::delegate`] does, but also accepts a tree with snapshots if the cluster's feature level allows that. Also
-    /// returns whether a subdirectory has snapshots.
-    pub async fn delegate_with_snapshots(&mut self, directory: Ino) -> Result<(Delegated, bool), Error> {
-        if !self.client.is_known_at_level(Feature::DelegatedSnapshots.level()) {
-            return Ok((self.delegate(directory).await?, false));
-        }
+    /// Asks for the delegation of `directory`, and also returns whether a subdirectory has snapshots. Fails with
+    /// [`crate::ErrorCode::Conflict`] if the masters refuse.
+    pub async fn delegate(&mut self, directory: Ino) -> Result<(Delegated, bool), Error> {
         let process = self.client.state.masters.dialer().incarnation;
         let step = |version| WriteBack::DelegateWithSnapshots {
             version,

@@ -1,7 +1,6 @@
 //! Calls that read what this client's key may do, and that sign people in with it.
 
-use gabion_protocol::access::{Right, Rights};
-use gabion_protocol::keys::Role;
+use gabion_protocol::access::Right;
 use gabion_protocol::messages::master::{Call, OwnRights, Query, Response, SignIn};
 use gabion_protocol::{ErrorCode, FsPath, Ino};
 
@@ -15,7 +14,7 @@ impl Client {
     ///
     /// # Errors
     /// [`ErrorCode::WrongRole`] if the person has no grant or is revoked, [`ErrorCode::InvalidArgument`] if the connection does not
-    /// use TLS or the name is not valid, and any error of reaching the masters ([`Error`]). The call needs feature level 5.
+    /// use TLS or the name is not valid, and any error of reaching the masters ([`Error`]).
     pub async fn sign_in(&self, person: &str, groups: Option<Vec<String>>) -> Result<KeyFile, Error> {
         let request = SignIn {
             person: person.to_owned(),
@@ -26,24 +25,13 @@ impl Client {
         KeyFile::from_text(&key.0).map_err(|why| Error::new(ErrorCode::Protocol, why))
     }
 
-    /// Returns the identity of this client's key and the grants that apply to it. Masters that are too old to confine keys
-    /// give every key full rights.
+    /// Returns the identity of this client's key and the grants that apply to it.
     ///
     /// # Errors
     /// [`ErrorCode::WrongKey`] if the key has been revoked, and any error of reaching the masters ([`Error`]).
     pub async fn rights(&self) -> Result<OwnRights, Error> {
-        let masters = &self.state.masters;
-        match masters.query(Query::Rights).await {
-            Err(error) if error.code == ErrorCode::Protocol => {
-                let identity = masters.identity().clone();
-                Ok(OwnRights {
-                    rights: Rights::full(identity.holder().id),
-                    is_default: identity.role == Role::Client,
-                    identity,
-                })
-            }
-            answer => unpack!(answer, Response::Rights(own) => own).context(|| "cannot read the rights of this key"),
-        }
+        let answer = self.state.masters.query(Query::Rights).await;
+        unpack!(answer, Response::Rights(own) => own).context(|| "cannot read the rights of this key")
     }
 
     /// Checks that this client's key has `right` on what `path` leads to. The path begins at the inode `base`, as in
@@ -59,10 +47,6 @@ impl Client {
     pub async fn check_right(&self, base: Ino, path: &FsPath, right: Right) -> Result<(), Error> {
         let path = path.clone();
         let query = Query::CheckRight { path, right };
-        match self.state.masters.query_from(Some(base), query).await {
-            // Masters that do not know the query confine no key.
-            Err(error) if error.code == ErrorCode::Protocol => Ok(()),
-            answer => Ok(answer.map(drop)?),
-        }
+        Ok(self.state.masters.query_from(Some(base), query).await.map(drop)?)
     }
 }

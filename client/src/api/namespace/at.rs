@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use gabion_protocol::messages::master::{
-    AttributeFilter, ChangeOptions, Computed, EditAction, Metadata, MetadataPage, MetadataQuery, MetadataRead,
-    Precondition, Query, QuotaReport, Response, VersionAction,
+    AttributeFilter, ChangeOptions, EditAction, Metadata, MetadataPage, MetadataQuery, MetadataRead, Precondition,
+    Query, QuotaReport, Response, VersionAction,
 };
-use gabion_protocol::{ErrorCode, Feature, FsPath, Ino, WireError};
+use gabion_protocol::{ErrorCode, FsPath, Ino, WireError};
 
 use crate::base::error::{Context as _, unpack};
 use crate::data::edit::{edit, metadata};
@@ -23,7 +23,7 @@ use crate::{Client, CreateOptions, DirOptions, Error, FileReader};
 ///
 /// # Errors
 /// Each call fails as the one of [`Client`] with the same name does. Besides: [`ErrorCode::NotFound`] if the inode was
-/// removed, [`ErrorCode::PreconditionFailed`], and for changes as [`Client::require_change_options`].
+/// removed, and [`ErrorCode::PreconditionFailed`].
 #[derive(Debug, Clone)]
 pub struct At {
     state: Arc<ClientState>,
@@ -40,29 +40,6 @@ impl Client {
             state,
             base,
             no_symlinks: false,
-        }
-    }
-
-    /// Checks that the cluster carries out changes with [`ChangeOptions`], by one that changes nothing.
-    ///
-    /// # Errors
-    /// [`ErrorCode::WrongVersion`] if its masters or its feature level are those of the first release, and any error of
-    /// reaching the masters ([`Error`]).
-    pub async fn require_change_options(&self) -> Result<(), Error> {
-        match self
-            .at(Ino::ROOT)
-            .update(&FsPath::root(), ChangeOptions::default())
-            .await
-        {
-            Err(error) if matches!(error.code(), ErrorCode::Protocol | ErrorCode::WrongVersion) => {
-                let error = WireError::new(ErrorCode::WrongVersion, "this operation requires feature level 2");
-                Err(error
-                    .help(
-                        "upgrade all masters, then raise the feature level with `gabion admin upgrade finish --apply`",
-                    )
-                    .into())
-            }
-            answer => answer.map(drop),
         }
     }
 
@@ -100,7 +77,7 @@ impl At {
         answer.and_then(metadata).context(|| format!("cannot stat {path}"))
     }
 
-    /// Returns what is at each name of `path`, in one request. It follows no symlink, and needs feature level 3.
+    /// Returns what is at each name of `path`, in one request. It follows no symlink.
     ///
     /// The entries end after one that is not a directory, or before a name that does not exist. If they end early for any other reason,
     /// [`MetadataPage::more`] is set. The call fails only if [`Self::stat`] would fail for the first name.
@@ -150,44 +127,23 @@ impl At {
     /// Returns by how many bytes the quotas let the base grow, which is a file or a directory; `u64::MAX` if none limits it. A
     /// file counts once for each of its names. It cannot grow at all if a write would fail to keep its old version.
     pub async fn growth_left(&self) -> Result<u64, Error> {
-        match self.forecast(false).await {
-            Err(error) if error.code() == ErrorCode::Protocol => self.growth_left_under_one_name().await,
-            left => left.map(Option::unwrap_or_default),
-        }
+        self.forecast(false).await
     }
 
     /// Does what [`Self::growth_left`] does for writes that replace existing bytes. Only an old version that they leave limits those.
     #[doc(hidden)]
     pub async fn room_for_overwrites(&self) -> Result<u64, Error> {
-        match self.forecast(true).await {
-            Err(error) if error.code() == ErrorCode::Protocol => Ok(u64::MAX),
-            left => left.map(Option::unwrap_or_default),
-        }
+        self.forecast(true).await
     }
 
-    async fn forecast(&self, overwrites: bool) -> Result<Option<u64>, Error> {
+    async fn forecast(&self, overwrites: bool) -> Result<u64, Error> {
         let query = Query::GrowthLeft {
             path: FsPath::root(),
             overwrites,
         };
         let answer = self.state.masters.query_from(Some(self.base), query).await;
-        unpack!(answer, Response::GrowthLeft(bytes) => bytes).context(|| "cannot read the quota".to_owned())
-    }
-
-    /// Estimates [`Self::growth_left`] for masters that do not know that query.
-    async fn growth_left_under_one_name(&self) -> Result<u64, Error> {
-        let itself = FsPath::root();
-        let report = match self.quota(&itself).await {
-            Err(error) if error.code() == ErrorCode::NotDirectory => {
-                let Some(base) = self.stat(&itself, AttributeFilter::None).await?.parent else {
-                    return Ok(u64::MAX);
-                };
-                Self { base, ..self.clone() }.quota(&itself).await?
-            }
-            report => report?,
-        };
-        let quotas = report.above.iter().chain([&report.own]);
-        Ok(quotas.filter_map(|quota| quota.bytes_left()).min().unwrap_or(u64::MAX))
+        unpack!(answer, Response::GrowthLeft(bytes) => bytes.unwrap_or_default())
+            .context(|| "cannot read the quota".to_owned())
     }
 
     /// Creates a directory and returns it.
@@ -318,8 +274,7 @@ impl At {
         (base, to): (Ino, &FsPath),
         replace: bool,
     ) -> Result<Metadata, Error> {
-        if refusal.code() != ErrorCode::Versioned || !self.state.masters.has_reached(Feature::OrdinaryVersions.level())
-        {
+        if refusal.code() != ErrorCode::Versioned {
             return Err(refusal);
         }
         let source = self.stat(from, AttributeFilter::None).await?.entry.ino;
@@ -327,7 +282,7 @@ impl At {
     }
 
     /// Moves the directory `source` to `path` in as many steps as its [versioned](crate::versions) files need, or finishes such a
-    /// move. This needs feature level 5.
+    /// move.
     #[doc(hidden)]
     pub async fn move_directory_here(&self, source: Ino, path: &FsPath, replace: bool) -> Result<Metadata, Error> {
         let mut has_begun = false;
@@ -383,17 +338,9 @@ impl At {
     pub(crate) async fn query(
         &self,
         path: &FsPath,
-        mut filter: AttributeFilter,
+        filter: AttributeFilter,
         read: MetadataRead,
     ) -> Result<Response, WireError> {
-        // Older masters would ignore that name. Opening a session reveals the feature level.
-        let has_versions = || self.state.masters.has_reached(Feature::Versions.level());
-        if filter.wants(Computed::Ordinary) && !has_versions() {
-            Box::pin(self.state.masters.session()).await?;
-            if !has_versions() {
-                filter = AttributeFilter::All;
-            }
-        }
         let query = MetadataQuery {
             base: self.base,
             path: path.clone(),

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use gabion_protocol::Feature;
 use gabion_protocol::ids::UploadGeneration;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, COPY_EXTENTS_MAX, MESSAGE_BYTES_MAX};
 use gabion_protocol::messages::master::{
@@ -75,7 +74,7 @@ impl Client {
     /// a file unless the precondition forbids that, and creates missing directories above.
     ///
     /// # Errors
-    /// As [`Self::copy`] and [`Self::require_change_options`]; [`ErrorCode::PreconditionFailed`].
+    /// As [`Self::copy`]; [`ErrorCode::PreconditionFailed`].
     pub async fn compose(&self, sources: &[FsPath], to: &FsPath, options: ChangeOptions) -> Result<Metadata, Error> {
         let copy = CopyOptions::default().replace(true).parents(true);
         let answer = self.copy_with(sources, to, copy, Some(&options)).await?;
@@ -174,7 +173,7 @@ impl Client {
         let length = originals.iter().map(|entry| entry.length).fold(0, u64::saturating_add);
         let (masters, mut mode) = (&self.state.masters, first.mode);
         let session = masters.session().await?;
-        if masters.has_reached(Feature::Permissions.level()) && !is_verbatim() {
+        if !is_verbatim() {
             let path = sources[0].clone();
             if let Response::Attributes(attributes) = masters.query(Query::Attributes { path }).await? {
                 let source = Permissions::with_attributes(mode, &attributes);

@@ -9,7 +9,7 @@ use crate::{ChangeOptions, Client, DirOptions, Error, ErrorCode, FsPath, Ino, Me
 
 impl Client {
     /// Creates `directory` and the missing directories above it as they were at the time `at_ms`. The masters know this as long as
-    /// files from them are `kept_in` the trash or as versions, provided that they were removed at feature level 5 or later.
+    /// files from them are `kept_in` the trash or as versions, provided that they were removed by release 0.4.0 or later.
     ///
     /// Returns the directories of which nothing is known. They get the default permissions, and no owner.
     ///
@@ -50,13 +50,9 @@ impl Client {
                 at_ms: removed_since_ms,
                 after: after.take(),
             };
-            let page = match self.state.masters.query(query).await {
-                // Masters of earlier releases do not know the query.
-                Err(error) if error.code == ErrorCode::Protocol => return Ok(created),
-                answer => {
-                    unpack!(answer, Response::MetadataPage(page) => page).context(|| format!("cannot list {from}"))?
-                }
-            };
+            let answer = self.state.masters.query(query).await;
+            let page =
+                unpack!(answer, Response::MetadataPage(page) => page).context(|| format!("cannot list {from}"))?;
             for removed in page.entries {
                 let old = after.insert(FsPath::parse(&removed.entry.name)?);
                 if removed.changed_ms < removed_since_ms || removed.entry.modified_ms > created_until_ms {
@@ -107,8 +103,7 @@ impl Client {
             at_ms,
         };
         match self.state.masters.query(query).await {
-            // Masters of earlier releases do not know the query.
-            Err(error) if matches!(error.code, ErrorCode::NotFound | ErrorCode::Protocol) => Ok(None),
+            Err(error) if error.code == ErrorCode::NotFound => Ok(None),
             answer => {
                 unpack!(answer, Response::Metadata(found) => Some(*found)).context(|| format!("cannot find {path}"))
             }

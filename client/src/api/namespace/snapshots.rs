@@ -1,6 +1,5 @@
 //! Snapshots: what a directory held at one moment, readable at `DIRECTORY/.snapshot/NAME/…`.
 
-use gabion_protocol::Feature;
 use gabion_protocol::FsPath;
 use gabion_protocol::limits::{LIST_PAGE_MAX, SNAPSHOT_DIRECTORY};
 use gabion_protocol::messages::master::mirrors::Displacement;
@@ -10,7 +9,7 @@ use gabion_protocol::messages::master::{
 };
 
 use crate::base::error::{Context as _, unpack};
-use crate::{Client, Error, ErrorCode};
+use crate::{Client, Error};
 
 impl Client {
     /// Creates the snapshot `name` of a directory and returns it. That takes the same short time whatever the directory
@@ -85,18 +84,7 @@ impl Client {
                 .query(Query::AboutSnapshots(SnapshotQuery::Details { path, after }))
                 .await;
             let page = unpack!(answer, Response::AboutSnapshots(SnapshotAnswer::Details { snapshots, more }) => (snapshots, more));
-            let (snapshots, more) = match page.context(|| cannot_list("snapshots", directory)) {
-                // Masters of earlier releases know neither the query nor any dates.
-                Err(error) if error.code() == ErrorCode::Protocol => {
-                    let undated = |info| SnapshotDetails {
-                        info,
-                        expires_ms: None,
-                        locked_until_ms: None,
-                    };
-                    return Ok(self.snapshots(directory).await?.into_iter().map(undated).collect());
-                }
-                page => page?,
-            };
+            let (snapshots, more) = page.context(|| cannot_list("snapshots", directory))?;
             all.extend(snapshots);
             if !more {
                 return Ok(all);
@@ -109,7 +97,7 @@ impl Client {
     /// # Errors
     /// `ErrorCode::WrongRole` without an operator's key, `ErrorCode::ReadOnly` if the snapshot is already locked for longer,
     /// `ErrorCode::InvalidArgument` unless `end` is within the next ten years, `ErrorCode::NotFound` if there is no such snapshot,
-    /// `ErrorCode::WrongVersion` below feature level 4, and any error of reaching the masters ([`Error`]).
+    /// any error of reaching the masters ([`Error`]).
     pub async fn lock_snapshot(&self, directory: &FsPath, name: &str, end: LockEnd) -> Result<(), Error> {
         let (path, change) = (
             directory.clone(),
@@ -128,7 +116,7 @@ impl Client {
     /// # Errors
     /// `ErrorCode::WrongRole` if an old or a new rule is locked and the key is not an operator's, `ErrorCode::InvalidArgument` for
     /// an invalid rule, `ErrorCode::LimitExceeded` if the schedules would keep too many snapshots, `ErrorCode::NotFound` if there
-    /// is no such directory, `ErrorCode::WrongVersion` below feature level 4, and any error of reaching the masters ([`Error`]).
+    /// is no such directory, and any error of reaching the masters ([`Error`]).
     pub async fn set_snapshot_schedule(&self, directory: &FsPath, rules: &[ScheduleRule]) -> Result<(), Error> {
         let (path, change) = (directory.clone(), SnapshotChange::Schedule(rules.to_vec()));
         let answer = self.state.masters.command(Op::KeepSnapshots { path, change }).await;
@@ -163,9 +151,6 @@ impl Client {
     /// # Errors
     /// Any error of reaching the masters.
     pub async fn displaced_schedules(&self) -> Result<Vec<Displacement>, Error> {
-        if !self.has_mirror_recovery().await? {
-            return Ok(Vec::new());
-        }
         let answer = self
             .state
             .masters
@@ -173,12 +158,6 @@ impl Client {
             .await;
         unpack!(answer, Response::AboutSnapshots(SnapshotAnswer::Displaced(found)) => found)
             .context(|| cannot_list("schedules", None))
-    }
-
-    /// Returns whether the cluster has [`Feature::MirrorRecovery`]. A client learns the level with its session.
-    pub(crate) async fn has_mirror_recovery(&self) -> Result<bool, Error> {
-        self.open_session().await?;
-        Ok(self.state.masters.has_reached(Feature::MirrorRecovery.level()))
     }
 }
 

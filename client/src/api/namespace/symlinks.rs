@@ -4,7 +4,7 @@
 
 use gabion_protocol::FsPath;
 use gabion_protocol::limits::LINKS_MAX;
-use gabion_protocol::messages::master::{AttributeChange, Entry, LinkChange, Op, Query, Response};
+use gabion_protocol::messages::master::{Entry, LinkChange, Op, Query, Response};
 use gabion_protocol::{ErrorCode, WireError};
 
 use crate::base::error::{Context as _, unexpected_from_master, unpack};
@@ -48,7 +48,7 @@ impl Client {
     ///
     /// A change that would have to follow a symlink fails with [`ErrorCode::NotDirectory`]. A file that may replace another
     /// replaces a symlink itself. The masters check this together with the change, so it also holds for a symlink that
-    /// appears meanwhile. They do so from feature level 4 on. Reads still follow symlinks.
+    /// appears meanwhile. Reads still follow symlinks.
     ///
     /// The new client has its own session and its own bandwidth limit, so create it once and clone it.
     ///
@@ -136,20 +136,6 @@ impl Client {
             "other clients keep creating and removing it",
         ))
         .context(what)
-    }
-
-    /// Changes owner, group or an extended attribute of what is at `path` and returns its entry. A symlink at the end
-    /// of `path` is changed itself; [`Client::change_attributes`] follows it.
-    ///
-    /// # Errors
-    /// [`ErrorCode::WrongVersion`] or [`ErrorCode::Protocol`] if the cluster has not reached feature level 2; otherwise
-    /// as [`Client::change_attributes`].
-    pub async fn change_link_attributes(&self, path: &FsPath, change: AttributeChange) -> Result<Entry, Error> {
-        let change = LinkChange::ChangeAttributes {
-            path: path.clone(),
-            change,
-        };
-        self.change_link(path, change).await
     }
 
     /// Changes modification time, owner and group of what is at `path` and returns its entry. A symlink at the end of

@@ -7,7 +7,7 @@ use gabion_protocol::limits::{BATCH_ROWS_MAX, LIST_PAGE_MAX};
 use gabion_protocol::messages::master::{
     EditAction, Entry, Op, Query, Response, TrashAfter, TrashEntry, TrashId, TrashPage, TrashRef, VersionAction,
 };
-use gabion_protocol::{Feature, FsPath, Ino};
+use gabion_protocol::{FsPath, Ino};
 
 use crate::api::client::Disposal;
 use crate::base::error::{Context as _, unpack};
@@ -111,9 +111,7 @@ impl Client {
         };
         let answer = self.state.masters.command(op).await;
         match unpack!(answer, Response::Entry(entry) => entry).context(|| format!("cannot restore {from}")) {
-            Err(error)
-                if error.code() == ErrorCode::Versioned && self.is_known_at_level(Feature::TreeRestores.level()) =>
-            {
+            Err(error) if error.code() == ErrorCode::Versioned => {
                 let found = self.trash_entry(from).await?;
                 Box::pin(self.restore_into(&found, to.unwrap_or(&found.path))).await
             }
@@ -123,7 +121,7 @@ impl Client {
 
     /// Restores a `directory` from the trash in several steps, and merges it with the directory `to` if that exists. Existing directories
     /// get the owners and permissions of their namesakes. Entries whose paths are taken stay in the trash, inside `directory`. If the call
-    /// is interrupted, repeat it to restore the rest. It needs feature level 5.
+    /// is interrupted, repeat it to restore the rest.
     ///
     /// # Errors
     /// As [`Client::restore`].
@@ -201,7 +199,7 @@ impl Client {
         Ok(entries)
     }
 
-    /// Returns `None` if the masters are of an earlier release, or if the key may read only parts of the tree.
+    /// Returns `None` if the key may read only parts of the tree.
     async fn trash_below_one(&self, path: &FsPath, enough: usize) -> Result<Option<Vec<TrashEntry>>, Error> {
         let mut entries: Vec<TrashEntry> = Vec::new();
         loop {
@@ -212,12 +210,7 @@ impl Client {
             };
             let answer = self.state.masters.query(query).await;
             let page = match unpack!(answer, Response::Trash(page) => page) {
-                Err(error)
-                    if matches!(
-                        error.code,
-                        ErrorCode::Protocol | ErrorCode::WrongRole | ErrorCode::NotFound
-                    ) =>
-                {
+                Err(error) if matches!(error.code, ErrorCode::WrongRole | ErrorCode::NotFound) => {
                     return Ok(None);
                 }
                 page => page.context(|| format!("cannot list the trash of {path}"))?,
@@ -230,7 +223,7 @@ impl Client {
     }
 
     /// Does what [`Self::trash_below`] does for one path, but stops after about `enough` entries, and says whether it has. It finds
-    /// nothing if the key may not read the path, or below feature level 5.
+    /// nothing if the key may not read the path.
     #[doc(hidden)]
     pub async fn first_trash_below(&self, path: &FsPath, enough: usize) -> Result<(Vec<TrashEntry>, bool), Error> {
         let entries = self.trash_below_one(path, enough).await?.unwrap_or_default();

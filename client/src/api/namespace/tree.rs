@@ -30,7 +30,7 @@ impl Client {
     /// directory's entry. Files share the chunks of the originals, and later changes to one do not show in the other.
     ///
     /// A copy into a [versioned](crate::versions) directory is made file by file, so it is not atomic. A copy of such a
-    /// directory is not versioned, and from feature level 5 on it has no old versions.
+    /// directory is not versioned, and it has no old versions.
     ///
     /// # Errors
     /// As [`Self::begin_tree_copy`] and [`TreeCopier::step`]. Nothing appears then.

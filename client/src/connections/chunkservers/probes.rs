@@ -13,7 +13,7 @@ use gabion_protocol::messages::data::{Request, Response};
 use gabion_protocol::messages::master::Replica;
 use gabion_protocol::net::{Connection, names_loopback, timeout_for};
 use gabion_protocol::paths::{PathTest, comparison, outlier};
-use gabion_protocol::{ErrorCause, ErrorCode, Feature, WireError};
+use gabion_protocol::{ErrorCause, ErrorCode, WireError};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::Servers;
@@ -115,10 +115,8 @@ impl Servers {
             server,
         };
         match self.connection(masters, helper.server).await {
-            Ok(connection) if connection.peer().introduction.level >= Feature::Paths.level() => {
-                ask(connection, request).await.is_ok()
-            }
-            _ => false,
+            Ok(connection) => ask(connection, request).await.is_ok(),
+            Err(_) => false,
         }
     }
 

@@ -46,12 +46,8 @@ impl Masters {
         let ask = |call, nonce| self.ask_until_answered(call, nonce, self.wait, InDoubt::default());
         let started = Instant::now();
         loop {
-            let nonce = match ask(Call::Admin(Admin::Nonce), None).await {
-                // The master runs an older release.
-                Err(error) if error.code == ErrorCode::Protocol => None,
-                answer => Some(unpack!(answer, Response::Nonce(nonce) => nonce)?),
-            };
-            match ask(call.clone(), nonce).await {
+            let nonce = unpack!(ask(Call::Admin(Admin::Nonce), None).await, Response::Nonce(nonce) => nonce)?;
+            match ask(call.clone(), Some(nonce)).await {
                 Err(error) if error.code == ErrorCode::Fenced => {}
                 answer => return answer,
             }

@@ -11,7 +11,7 @@ use gabion_protocol::batcher::{BatchItem, Batcher, SendBatch};
 use gabion_protocol::limits::{MESSAGE_BYTES_MAX, REPLY_SLOTS};
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{Call, CommandCall, Response};
-use gabion_protocol::{Action, ErrorCause, ErrorCode, Feature, WireError};
+use gabion_protocol::{Action, ErrorCause, WireError};
 use tokio::sync::oneshot;
 
 use super::in_doubt::{InDoubt, says_nothing};
@@ -57,12 +57,10 @@ impl Masters {
         wait: Duration,
     ) -> Option<Result<Response, WireError>> {
         let bytes = encode(command).len() as u64;
-        let takes_batches = self
-            .leader_level()
-            .is_some_and(|level| level >= Feature::Batches.level());
+        let knows_leader = self.fleet.lock().leader.is_some();
         // A renewal must not wait behind commands for which the leader has no time.
         let goes_alone = command.command.op.placement_request().is_some() || command.command.op.is_renewal();
-        if !takes_batches || goes_alone || bytes > WaitingCommand::BATCH_BYTES_MAX {
+        if !knows_leader || goes_alone || bytes > WaitingCommand::BATCH_BYTES_MAX {
             return None;
         }
         let masters = self.me.upgrade()?;
@@ -86,7 +84,6 @@ impl Masters {
 
     async fn send_batch(self: Arc<Self>, mut batch: Vec<WaitingCommand>) {
         if batch.len() == 1 {
-            // Masters of every release accept a single command.
             if let Some(WaitingCommand {
                 command,
                 doubts,
@@ -117,14 +114,13 @@ impl Masters {
         let answers = match asked {
             Ok(Response::Answers(answers)) if answers.len() == writers.len() => answers,
             // The time is up for all of them.
-            Err(error) if error.code != ErrorCode::Protocol => {
+            Err(error) => {
                 for (_, reply) in writers {
                     let _ = reply.send(Some(Err(error.clone())));
                 }
                 return;
             }
-            // The master is of an earlier release, and understands only single commands.
-            _ => return,
+            Ok(_) => return,
         };
         for ((doubts, reply), answer) in writers.into_iter().zip(answers) {
             if answer.as_ref().is_err_and(|error| says_nothing(error.code)) {

@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use gabion_protocol::WireError;
 use gabion_protocol::frame::Kind;
 use gabion_protocol::ids::MasterId;
-use gabion_protocol::messages::master::{Call, Reply, RequestFields, compat};
+use gabion_protocol::messages::master::{Call, Envelope, Reply, RequestFields};
 use gabion_protocol::net::Dialer;
-use gabion_protocol::{ErrorCode, Feature, WireError};
 use parking_lot::Mutex;
 
 use super::in_doubt::InDoubt;
@@ -27,8 +27,6 @@ pub(super) struct Endpoint {
     id: Mutex<Option<MasterId>>,
     pub(super) link: Arc<MasterLink>,
     connected: AtomicBool,
-    /// The highest feature level that it supports; 0 if it was never reached.
-    level: AtomicU32,
     /// The number of requests for a spare connection that were ignored since the last attempt.
     spares_ignored: AtomicU32,
 }
@@ -52,7 +50,7 @@ impl Endpoint {
     /// Records that `follower` has named this master as the leader, and connects through it if there is no direct path.
     pub(super) fn named_by(&self, follower: &Self, dialer: &Dialer) {
         self.link.note_named();
-        if self.link.is_cut_off() && follower.level() >= Feature::Paths.level() && follower.is_open() {
+        if self.link.is_cut_off() && follower.is_open() {
             self.link.relay_through(follower.address(), dialer);
         }
     }
@@ -80,11 +78,6 @@ impl Endpoint {
         self.connected.load(Ordering::Relaxed)
     }
 
-    /// Returns the highest feature level that the master supports, as it said last; 0 if it was never reached.
-    pub(super) fn level(&self) -> u32 {
-        self.level.load(Ordering::Relaxed)
-    }
-
     /// Whether there is a connection that can take requests.
     pub(super) fn is_open(&self) -> bool {
         self.link.state() == LinkState::Open
@@ -108,8 +101,7 @@ impl Endpoint {
         self.link.close();
     }
 
-    /// Sends one request in the form that the master understands, and returns its reply in the newest form. Fails if the request
-    /// cannot be sent.
+    /// Sends one request and returns its reply. Fails if the request cannot be sent.
     pub(super) async fn ask(
         &self,
         dialer: &Dialer,
@@ -125,19 +117,10 @@ impl Endpoint {
             self.connected.store(welcome.is_ok(), Ordering::Relaxed);
             welcome
         };
-        let peer = &connection.peer().introduction;
-        self.level.store(peer.level, Ordering::Relaxed);
-        if let Ok(id) = peer.identity.id.parse() {
+        if let Ok(id) = connection.peer().introduction.identity.id.parse() {
             self.learn_id(id);
         }
-        let Some(request) = compat::request_for(peer.level, call, fields) else {
-            welcomed().await?;
-            let message = format!(
-                "{} runs an older release that does not support this request",
-                self.label()
-            );
-            return Err(WireError::new(ErrorCode::Protocol, message));
-        };
+        let request = Envelope { call, fields };
         let reply = async {
             let _waiting = (!call.is_poll()).then(|| connection.stopwatches().busy.begin());
             let answer = connection
@@ -146,7 +129,7 @@ impl Endpoint {
             if connection.is_broken() {
                 self.link.note_break();
             }
-            compat::upgrade_answer(answer.map(|(response, _)| response))
+            Reply::from(answer.map(|(response, _)| response))
         };
         // A change waits for the end of the handshake, so that a refused connection never leaves it in doubt.
         if is_change(call) {

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use gabion_protocol::Feature;
 use gabion_protocol::messages::master::{Call, FailureReport};
 
 use super::Masters;
@@ -29,7 +28,7 @@ impl Masters {
     }
 
     async fn report_after(&self, pause: Duration, report: FailureReport) {
-        if !self.has_reached(Feature::FailureReports.level()) || !self.last_report.is_older_than(pause) {
+        if !self.last_report.is_older_than(pause) {
             return;
         }
         let asking = self.ask_within(Call::ReportFailure(report), TIMEOUT, InDoubt::default());

@@ -6,8 +6,6 @@
 //! answer for long receives the request again.
 
 mod ask;
-mod capacity;
-mod cluster_level;
 mod command_batcher;
 mod endpoint;
 mod failures;
@@ -22,26 +20,27 @@ mod session;
 mod spares;
 mod verbatim;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use futures_util::Stream;
 use futures_util::stream::FuturesUnordered;
+use gabion_protocol::hello::{LEVEL_MAX, LEVEL_MIN};
 use gabion_protocol::ids::{HolderId, Ino, MasterId};
-use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::{
-    AppendCommand, Call, CommandCall, CommandFields, Freshness, Op, Query, QueryFields, RequestFields, Response,
-    SessionCommand, SignedAppend, WriteBack,
+    AppendCommand, Call, Capacity, CommandCall, CommandFields, Defaults, Freshness, Op, Query, QueryFields,
+    RequestFields, Response, SessionCommand, SignedAppend, WriteBack,
 };
 use gabion_protocol::net::{Dialer, PathStats};
 use gabion_protocol::permissions::USUAL_UMASK;
-use gabion_protocol::{ErrorCode, Feature, WireError};
+use gabion_protocol::{ErrorCode, WireError};
 use parking_lot::Mutex;
 
+use crate::base::error::unpack;
 use crate::connections::leases::LeaseCache;
 use crate::policy::route::Route;
 pub(crate) use ask::PAUSES;
-use cluster_level::ClusterLevel;
 use command_batcher::CommandBatches;
 use endpoint::Endpoint;
 pub(crate) use in_doubt::outcome_unknown;
@@ -76,7 +75,8 @@ pub(crate) struct Masters {
     /// For records that chunkservers carry to the masters: such a permit is held while chunks are requested, which
     /// takes commands of the other session. In one session these would wait for permits that wait for them.
     records: Sessions,
-    level: ClusterLevel,
+    /// Whether a master has reported that the cluster has the feature level of this release.
+    is_upgraded: AtomicBool,
     last_report: last_report::LastReport,
     overload: overload::Overload,
     /// Commands that wait to be sent together.
@@ -239,7 +239,7 @@ impl Masters {
             leases,
             sessions: Sessions::default(),
             records: Sessions::default(),
-            level: ClusterLevel::default(),
+            is_upgraded: AtomicBool::new(false),
             last_report: last_report::LastReport::default(),
             overload: overload::Overload::default(),
             batches: Arc::default(),
@@ -252,16 +252,18 @@ impl Masters {
         &self.dialer
     }
 
-    /// Returns the identity that this client's key proves.
-    pub(crate) fn identity(&self) -> &Identity {
-        &self.dialer.identity
+    /// Returns whether the cluster is known to have the feature level of this release. The next reply reports a finished upgrade.
+    pub(crate) fn is_upgraded(&self) -> bool {
+        self.is_upgraded.load(Ordering::Relaxed)
     }
 
-    /// Adds the user and the fields that apply to `command`, as far as the cluster's feature level allows. That level is known,
-    /// because the masters report it when a session is opened.
+    fn learn_level(&self, level: u32) {
+        self.is_upgraded.fetch_or(level >= LEVEL_MAX, Ordering::Relaxed);
+    }
+
+    /// Adds the user and the fields that apply to `command`.
     fn with_fields(&self, command: SessionCommand) -> CommandCall {
-        let user = on_behalf::user_for(&command.op).filter(|_| self.has_reached(Feature::Access.level()));
-        let no_symlinks = self.refuses_symlinks && self.has_reached(Feature::WithoutSymlinks.level());
+        let user = on_behalf::user_for(&command.op);
         // Only a mount sends mutations. Other programs may share a removed file between several clients.
         let keeps_open = match &command.op {
             Op::Mutate(all) => all.iter().any(|one| one.edit.options.keep_open),
@@ -270,21 +272,13 @@ impl Masters {
             }
             _ => false,
         };
-        let claims = keeps_open && self.has_reached(Feature::AtomicCalls.level());
-        let verbatim = verbatim::applies() && self.has_reached(Feature::Permissions.level());
-        let states_umask = self.umask != USUAL_UMASK && self.has_reached(Feature::SafeDefaults.level());
+        let states_umask = self.umask != USUAL_UMASK && self.is_upgraded();
         let fields = CommandFields::default()
             .umask(states_umask.then_some(self.umask))
-            .no_symlinks(no_symlinks)
-            .claims(claims)
-            .verbatim(verbatim);
+            .no_symlinks(self.refuses_symlinks)
+            .claims(keeps_open)
+            .verbatim(verbatim::applies());
         CommandCall { command, user, fields }
-    }
-
-    /// Returns the highest feature level that the leader supports, if it is known which master leads.
-    fn leader_level(&self) -> Option<u32> {
-        let fleet = self.fleet.lock();
-        Some(fleet.endpoints.get(fleet.leader?)?.level())
     }
 
     /// Returns the figures of the path to the nearest connected master, or zeros if there is none.
@@ -424,8 +418,7 @@ impl Masters {
     /// Sends a linearizable read of a path that begins at the inode `base`, or at the root if that is `None`.
     ///
     /// # Errors
-    /// [`ErrorCode::Protocol`] from masters of a release that does not know such queries; [`ErrorCode::NotFound`] also
-    /// if the inode has no path any more.
+    /// [`ErrorCode::NotFound`] also if the inode has no path any more.
     pub(crate) async fn query_from(&self, base: Option<Ino>, query: Query) -> Result<Response, WireError> {
         self.query_with(query, QueryFields::default().base(base)).await
     }
@@ -439,6 +432,11 @@ impl Masters {
             fields,
         })
         .await
+    }
+
+    /// Returns the space for files with `layout`.
+    pub(crate) async fn capacity(&self, layout: Defaults) -> Result<Capacity, WireError> {
+        unpack!(self.ask(Call::Capacity(layout)).await, Response::Capacity(capacity) => capacity)
     }
 
     /// Sends a read to one master, whether it leads or not. Its answer may be stale.
@@ -530,14 +528,14 @@ impl Masters {
         let fields = RequestFields::default()
             .wants_members(wants_members)
             .nonce(nonce)
-            .known_level(self.level.unless_highest())
+            .known_level((!self.is_upgraded()).then_some(LEVEL_MIN))
             .lease_cursor(self.leases.cursor());
         let reply = endpoint.ask(&self.dialer, call, fields, doubts, deadline).await?;
         if wants_members {
             self.check.learn(&reply.fields.members);
         }
         if let Some(level) = reply.fields.level {
-            self.level.learn(level);
+            self.learn_level(level);
         }
         if let Some(events) = reply.fields.lease_events {
             self.leases.apply(*events);

@@ -12,7 +12,7 @@ tokio::task_local! {
 /// that serves several users with one key calls this for each of their requests.
 ///
 /// The masters cannot verify the name, so it grants nothing, and the audit trail shows it as a claim. A name is cut to 128
-/// bytes. It does not apply to tasks that `work` spawns, and it is ignored below feature level 3.
+/// bytes. It does not apply to tasks that `work` spawns.
 ///
 /// ```no_run
 /// # async fn example(client: gabion_client::Client, path: gabion_client::FsPath) -> Result<(), gabion_client::Error> {

@@ -4,8 +4,7 @@
 //! the handshake cannot tell them apart, and each run of a program would use whichever one it reached first.
 //!
 //! A client asks for the cluster's members with its first request. If all its addresses are among them, the check is over and has
-//! cost nothing. Otherwise it asks every master for its status. Masters of release 0.2.0 and older name their members only when a
-//! session is opened, so with them a read without a session is not checked.
+//! cost nothing. Otherwise it asks every master for its status.
 
 use std::time::Duration;
 

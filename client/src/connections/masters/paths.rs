@@ -3,7 +3,6 @@
 use std::sync::Weak;
 use std::time::Duration;
 
-use gabion_protocol::ErrorCode;
 use gabion_protocol::messages::master::{Call, Response};
 use gabion_protocol::paths::{Fault, Observation, PathMonitor, Remote};
 
@@ -78,9 +77,8 @@ impl Masters {
             .ask_within(Call::ReportPaths(news.clone()), TIMEOUT, InDoubt::default())
             .await
         {
-            // A leader of an older release takes no reports.
-            Err(error) if error.code != ErrorCode::Protocol => tracing::debug!(%error, "cannot report network paths"),
-            _ => paths.delivered(&news),
+            Err(error) => tracing::debug!(%error, "cannot report network paths"),
+            Ok(_) => paths.delivered(&news),
         }
     }
 }

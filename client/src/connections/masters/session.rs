@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use gabion_protocol::hello::LEVEL_MIN;
 use gabion_protocol::ids::{RequestId, SessionId};
 use gabion_protocol::limits::REPLY_SLOTS;
 use gabion_protocol::messages::master::{Call, Defaults, HOLDER_SEQUENCE_FIRST, HolderCommand, Op, Response};
@@ -208,7 +209,12 @@ impl Masters {
         else {
             return Err(unexpected_from_master());
         };
-        self.level.learn(level);
+        if level < LEVEL_MIN {
+            let message = "the cluster has not finished its upgrade to release 0.4.0";
+            let help = "run `gabion admin upgrade finish --apply` with the `gabion` of 0.4.0";
+            return Err(WireError::new(ErrorCode::WrongVersion, message).help(help));
+        }
+        self.learn_level(level);
         self.learn(&masters);
         let session = Arc::new(Session {
             id: SessionId::of_client(self.dialer().incarnation, now, random()),

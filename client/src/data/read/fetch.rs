@@ -22,7 +22,7 @@ use gabion_protocol::limits::{BLOCK_BYTES, SMALL_CHUNK_BYTES};
 use gabion_protocol::messages::data::{Request, Response};
 use gabion_protocol::messages::master::{Direction, Extent, FailureReport, Replica};
 use gabion_protocol::net::timeout_for;
-use gabion_protocol::{Action, ErrorCause, ErrorCode, Feature, WireError};
+use gabion_protocol::{Action, ErrorCause, ErrorCode, WireError};
 
 use super::locate::is_hole;
 use super::{Distrust, FileReader, PIECE_BYTES, Piece};
@@ -281,9 +281,6 @@ impl<'a> Fetch<'a> {
 
     /// Returns those of `replicas` that are good enough to take a read from a slow disk.
     fn deferrable(&self, replicas: &VecDeque<Replica>) -> Vec<Replica> {
-        if !self.reader.0.client.masters.has_reached(Feature::BusyDisks.level()) {
-            return Vec::new();
-        }
         let is_troubled = |replica: &Replica| self.reader.0.client.servers.record(replica.server).0;
         replicas
             .iter()

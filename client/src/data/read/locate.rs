@@ -9,7 +9,7 @@ use gabion_protocol::limits::{GRANT_CHUNKS_MAX, TOKEN_MS};
 use gabion_protocol::messages::master::{Extent, FileHandle, Located, Query, QueryFields, Response};
 use gabion_protocol::{ErrorCode, FsPath, WireError};
 
-use crate::base::error::unexpected_from_master;
+use crate::base::error::unpack;
 use crate::data::state::{ClientState, OpenReader};
 
 /// Extents requested at once.
@@ -89,9 +89,7 @@ impl Map {
 }
 
 /// Requests at most `limit` extents from `offset` on, of the file at `path` or of the `open` one that had this path.
-/// Returns them with the handle of the file, if the masters return one.
-///
-/// Masters that know no handles are asked by the path. Then a file that was renamed is not found.
+/// Returns them with the handle of the file.
 pub(super) async fn ask(
     client: &ClientState,
     path: &FsPath,
@@ -99,7 +97,7 @@ pub(super) async fn ask(
     offset: u64,
     limit: u32,
     fields: &QueryFields,
-) -> Result<(Located, Option<FileHandle>), WireError> {
+) -> Result<(Located, FileHandle), WireError> {
     let session = client.masters.session().await?.id();
     let locate = |path: &FsPath| Query::Locate {
         path: path.clone(),
@@ -113,38 +111,15 @@ pub(super) async fn ask(
         Some(handle) => (Some(handle.base), &handle.path),
         None => (None, path),
     };
-    let located = |response| match response {
-        Response::LocatedFile { located, handle } => Ok((located, Some(handle))),
-        Response::Located(located) => Ok((located, None)),
-        _ => Err(unexpected_from_master()),
-    };
-    let mut is_last = false;
-    loop {
-        let error = match client
-            .masters
-            .query_with(locate(below), fields.clone().base(base))
-            .await
-        {
-            Ok(response) => return located(response),
-            Err(error) => error,
-        };
-        let is_old = error.code == ErrorCode::Protocol;
-        let is_gone = error.code == ErrorCode::NotFound;
-        // A file that was opened by its inode has no path to ask for.
-        if !(is_old || is_gone) || handle.is_none() || path.is_root() {
-            return Err(error);
-        }
-        // A query for the path shows whether the file was replaced or removed.
-        let by_path = client.masters.query(locate(path)).await;
-        if is_old && !std::mem::replace(&mut is_last, true) {
-            // During an upgrade, the master that did not understand may be a follower. The leader has just answered, so it is
-            // asked first next time, and it may understand handles.
-            continue;
-        }
-        let (by_path, _) = located(by_path?)?;
-        // If the handle is gone, the path leads to the same inode at another time, which has other bytes.
-        return if is_old { Ok((by_path, None)) } else { Err(error) };
+    let answer = client
+        .masters
+        .query_with(locate(below), fields.clone().base(base))
+        .await;
+    // A query for the path shows whether the file was replaced or removed. A file that was opened by its inode has no path.
+    if answer.as_ref().is_err_and(|error| error.code == ErrorCode::NotFound) && handle.is_some() && !path.is_root() {
+        client.masters.query(locate(path)).await?;
     }
+    unpack!(answer, Response::LocatedFile { located, handle } => (located, handle))
 }
 
 /// Asks the masters for at most `limit` extents of an open file from `offset` on, whatever its path is by now.

@@ -65,7 +65,6 @@ const PIECE_BYTES: u64 = gabion_protocol::limits::PACKET_BYTES as u64;
 ///
 /// The reader stays with this file when the file or a directory above it is renamed, and even after the file was
 /// removed, as long as the cluster does not need its space. It never switches to another file that gets the old name.
-/// With masters of the first release, it finds the file by its path only.
 #[derive(Debug, Clone)]
 pub struct FileReader(Arc<Shared>);
 
@@ -156,7 +155,7 @@ impl FileReader {
     async fn open_with(client: &Arc<ClientState>, path: &FsPath, fields: QueryFields) -> Result<Self, Error> {
         let asked = locate::ask(client, path, None, 0, PAGE, &fields).await;
         let (located, handle) = asked.context(|| format!("cannot open {path}"))?;
-        Ok(Self::with(client, path, located, handle, fields))
+        Ok(Self::with(client, path, located, Some(handle), fields))
     }
 
     /// Returns the reader of a file whose first extents the masters have returned.

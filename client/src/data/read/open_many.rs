@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use gabion_protocol::FsPath;
 use gabion_protocol::limits::{LOCATE_FILES_MAX, MESSAGE_BYTES_MAX};
 use gabion_protocol::messages::master::{Query, Response};
-use gabion_protocol::{Feature, FsPath};
 
 use super::FileReader;
 use crate::data::state::ClientState;
@@ -34,9 +34,6 @@ impl FileReader {
             return None;
         }
         let session = client.masters.session().await.ok()?.id();
-        if !client.masters.has_reached(Feature::BatchedOpens.level()) {
-            return None;
-        }
         let query = Query::LocateEach {
             paths: paths.to_vec(),
             session,

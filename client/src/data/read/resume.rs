@@ -62,7 +62,7 @@ struct Source {
     cluster: String,
     path: String,
     inode: u64,
-    /// This is `None` at feature level 1.
+    /// This is `None` if the masters have refused to say.
     generation: Option<u32>,
     bytes: u64,
     crc32: u32,

@@ -28,12 +28,10 @@ impl OpenReader {
         self.handle.get()
     }
 
-    /// Records that the masters have been asked for the file, and the handle that they have returned, if any.
-    pub(crate) fn located(&self, handle: Option<FileHandle>) {
+    /// Records that the masters have been asked for the file, and the handle that they have returned.
+    pub(crate) fn located(&self, handle: FileHandle) {
         *self.located.lock() = Instant::now();
-        if let Some(handle) = handle {
-            self.handle.get_or_init(|| handle);
-        }
+        self.handle.get_or_init(|| handle);
     }
 
     /// Whether the masters have not been asked for the file for `time`.

@@ -13,7 +13,7 @@ use gabion_protocol::messages::data::{Request, Response, ToServer};
 use gabion_protocol::messages::master::ChunkGrant;
 use gabion_protocol::messages::{Answer, decode};
 use gabion_protocol::net::Stream;
-use gabion_protocol::{ErrorCode, Feature, WireError};
+use gabion_protocol::{ErrorCode, WireError};
 use tokio::sync::SemaphorePermit;
 
 use super::attempts::Attempts;
@@ -37,9 +37,6 @@ const MEMORY_CHECK: Duration = Duration::from_millis(250);
 /// The state of one chunk on its way to an open stream.
 pub(super) struct Admission<'a> {
     upload: &'a Arc<Upload>,
-    /// Whether the chunkservers know [`Request::QueueWrite`]. If memory is short, they then defer a stream instead of shrinking
-    /// its window.
-    pub(super) has_queues: bool,
     place: Option<SemaphorePermit<'a>>,
     /// The grant that was deferred, and that is used again.
     kept: Option<ChunkGrant>,
@@ -55,7 +52,6 @@ impl<'a> Admission<'a> {
     pub(super) fn new(upload: &'a Arc<Upload>) -> Self {
         Self {
             upload,
-            has_queues: upload.client.masters.has_reached(Feature::BusyDisks.level()),
             place: None,
             kept: None,
             granted_at: Instant::now(),
@@ -111,14 +107,11 @@ impl<'a> Admission<'a> {
     ) -> Result<OpenStream, Failure> {
         let opening = async {
             let (spec, wait_ms) = (chain.spec(file_offset)?, chain.queue_time.as_millis() as u32);
-            let request = match self.has_queues {
-                true => Request::QueueWrite {
-                    spec,
-                    wait_ms,
-                    is_short,
-                    account: None,
-                },
-                false => Request::OpenWrite(spec),
+            let request = Request::QueueWrite {
+                spec,
+                wait_ms,
+                is_short,
+                account: None,
             };
             OpenStream::open(chain, &request).await
         };
@@ -130,17 +123,12 @@ impl<'a> Admission<'a> {
     /// Prepares the next request after `chain` has deferred one.
     pub(super) async fn deferred(&mut self, chain: &Chain<'_>, feed: &mut Feed, attempts: &mut Attempts) {
         let (client, mut grant) = (chain.client, chain.grant.clone());
-        if self.has_queues && self.queue_time.is_zero() {
+        if self.queue_time.is_zero() {
             self.queue_time = QUEUE_TIME;
         } else {
             sparing_memory(client, feed, attempts.deferred(chain)).await;
         }
-        if self.has_queues {
-            grant.replicas.sort_by_key(|replica| replica.server);
-        } else if self.granted_at.elapsed() > QUEUE_TIME {
-            // Without queues, the chunkservers cannot ask this client's idle streams for their memory.
-            client.memory.end_oldest_chunk();
-        }
+        grant.replicas.sort_by_key(|replica| replica.server);
         client.servers.arrange(&mut grant, self.upload.replicas);
         if grant.replicas.len() == chain.servers.len() {
             self.kept = Some(grant);

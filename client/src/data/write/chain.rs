@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::{BoxFuture, OptionFuture};
-use gabion_protocol::hint::{Hint, Origin};
+use gabion_protocol::hint::Origin;
 use gabion_protocol::ids::{Ino, ServerId};
 use gabion_protocol::messages::data::{self, WriteSpec};
 use gabion_protocol::messages::master::{ChunkGrant, Seal};
@@ -134,10 +134,7 @@ impl<'a> Chain<'a> {
             owner: self.owner,
             file_offset,
             bytes_max: self.bytes_max,
-            hint: match self.client.masters.stores_hints() {
-                true => self.origin.to_hint(),
-                false => Hint::default(),
-            },
+            hint: self.origin.to_hint(),
         })
     }
 

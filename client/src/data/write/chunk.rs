@@ -70,12 +70,6 @@ pub(super) async fn put_large(
         predecessor.take_if(|done| done.is_cancelled());
         let pushing = async {
             let open = admission.open(&chain, &mut feed, file_offset, is_short).await?;
-            if predecessor.is_some() && !admission.has_queues && open.window < 2 * PACKET_BYTES as u64 {
-                return Err(Failure::of(WireError::new(
-                    ErrorCode::Busy,
-                    "the write buffer memory is short",
-                )));
-            }
             let granted_at = is_first_chain.then_some(admission.granted_at);
             Push::new(&upload, &chain, &mut feed, file_offset, &mut credited, open, granted_at)
                 .run()

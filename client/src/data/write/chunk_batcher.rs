@@ -12,7 +12,7 @@ use gabion_protocol::batcher::SendBatch;
 use gabion_protocol::frame::Kind;
 use gabion_protocol::messages::data::{Request, Response, SmallChunk};
 use gabion_protocol::net::Connection;
-use gabion_protocol::{ErrorCode, Feature, WireError};
+use gabion_protocol::{ErrorCode, WireError};
 use tokio::sync::oneshot;
 
 use super::chain::Chain;
@@ -34,9 +34,6 @@ pub(super) async fn write_chunk(chain: &Chain<'_>, packet: &Packet) -> Result<(u
         length: u32::try_from(packet.bytes.len()).unwrap_or(u32::MAX),
         crcs: packet.crcs.clone(),
     };
-    if connection.peer().introduction.level < Feature::Batches.level() {
-        return write_one(&connection, chunk, packet.bytes.clone(), wait).await;
-    }
     let (reply, answer) = oneshot::channel();
     let carry: SendBatch<WaitingChunk> = Arc::new(move |batch| Box::pin(write_batch(connection.clone(), batch, wait)));
     let waiting = WaitingChunk {

@@ -160,9 +160,7 @@ pub(super) async fn put_file(
                 ready.clear();
             }
             Err(error) if error.code == ErrorCode::OutcomeUnknown => {
-                return appeared(client, path, item.file, change)
-                    .await
-                    .ok_or_else(|| error.into());
+                return appeared(client, item.file, change).await.ok_or_else(|| error.into());
             }
             put => return Ok(put?),
         }

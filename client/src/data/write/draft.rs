@@ -8,7 +8,6 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use gabion_protocol::Feature;
 use gabion_protocol::checksum::RunningCrc;
 use gabion_protocol::hint::{Origin, Position};
 use gabion_protocol::limits::PACKET_BYTES;
@@ -54,11 +53,6 @@ impl Draft {
     /// Returns the path at which the file will appear.
     pub fn path(&self) -> &FsPath {
         self.writer.path()
-    }
-
-    /// Returns whether the cluster's feature level allows anything but writes at the end.
-    pub fn is_seekable(&self) -> bool {
-        self.writer.client.masters.has_reached(Feature::UploadChanges.level())
     }
 
     /// Reserves quota for a file of `length` bytes. Also returns the length up to which no further call is needed.

@@ -4,10 +4,10 @@
 use std::fs::File;
 use std::sync::Arc;
 
+use gabion_protocol::FsPath;
 use gabion_protocol::limits::PACKET_BYTES;
 use gabion_protocol::messages::master::Entry;
 use gabion_protocol::process::monotonic;
-use gabion_protocol::{Feature, FsPath};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
@@ -65,7 +65,6 @@ pub(super) async fn copy_file(
     length: u64,
     records_hash: bool,
 ) -> Result<Entry, Error> {
-    let records_hash = records_hash && writer.client.masters.has_reached(Feature::HiddenAttributes.level());
     let (mut hashing, mut state) = (JoinSet::new(), None);
     if records_hash {
         state = FileState::of(&file).ok();

@@ -130,7 +130,7 @@ async fn has_stored_bytes(file: &Arc<File>, upload: &Upload, length: u64) -> Res
     let reader = match FileReader::of_upload(&upload.client, upload.ino).await {
         Ok(reader) => reader.without_disk_cache(),
         Err(error) if error.is_transient() => return Err(cannot_write(&upload.path, error)),
-        // Masters before release 0.4.0 cannot read an upload, so it starts again.
+        // An upload that cannot be read starts again.
         Err(_) => return Ok(false),
     };
     for offset in (0..length).step_by(COMPARED_BYTES as usize) {

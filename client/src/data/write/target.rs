@@ -97,7 +97,7 @@ impl Target {
         if error.code() != ErrorCode::InvalidArgument {
             return false;
         }
-        match stat_file(&self.client, self.file, &self.path).await {
+        match stat_file(&self.client, self.file).await {
             Ok(Response::Entry(entry)) if entry.ino == self.file => {
                 self.replicas.swap(entry.replicas, Ordering::Relaxed) != entry.replicas
             }
@@ -105,13 +105,11 @@ impl Target {
         }
     }
 
-    /// Returns the path that leads to the file now. If the masters cannot tell, it is the one by which the file was
-    /// opened.
+    /// Returns the path that leads to the file now.
     async fn current_path(&self) -> Result<FsPath, WireError> {
         let itself = Query::Resolve { path: FsPath::root() };
         match self.client.masters.query_from(Some(self.file), itself).await {
             Ok(Response::Resolved { path, .. }) => Ok(path),
-            Err(error) if error.code == ErrorCode::Protocol => Ok(self.path.clone()),
             Ok(_) => Err(unexpected_from_master()),
             Err(error) if error.code == ErrorCode::NotFound => self.stand_in_path().await.ok_or(error),
             Err(error) => Err(error),

@@ -12,7 +12,7 @@ use gabion_protocol::limits::{GRANT_CHUNKS_MAX, RESUME_MS};
 use gabion_protocol::messages::master::{
     ChangeOptions, ChunkGrant, Op, PlacementRequest, Query, Response, Seal, SizeHint, UploadOptions,
 };
-use gabion_protocol::{Action, ErrorCode, Feature, FsPath, WireError};
+use gabion_protocol::{Action, ErrorCode, FsPath, WireError};
 use parking_lot::Mutex;
 
 use super::chain::Chain;
@@ -146,28 +146,21 @@ async fn why_not_placed(client: &ClientState, needs: Needs) -> Option<WireError>
     placement::shortage(&status.servers, placement::needed(needs.replicas), needs.chunk_bytes)
 }
 
-/// Asks for the entry of the file `ino`. Masters of an older release know files by their paths only, and answer with
-/// whatever is at `path`.
-pub(super) async fn stat_file(client: &ClientState, ino: Ino, path: &FsPath) -> Result<Response, WireError> {
-    let stat = |path| Query::Stat { path };
-    match client.masters.query_from(Some(ino), stat(FsPath::root())).await {
-        Err(error) if error.code == ErrorCode::Protocol => client.masters.query(stat(path.clone())).await,
-        answer => answer,
-    }
+/// Asks for the entry of the file `ino`.
+pub(super) async fn stat_file(client: &ClientState, ino: Ino) -> Result<Response, WireError> {
+    client
+        .masters
+        .query_from(Some(ino), Query::Stat { path: FsPath::root() })
+        .await
 }
 
-/// Returns the file that the upload `ino` to `path` has become, or `None` if it has not become one or no master answers
+/// Returns the file that the upload `ino` has become, or `None` if it has not become one or no master answers
 /// in time. The file may have another name by then. The answer is of the kind that a command with `options` gets.
-pub(super) async fn appeared(
-    client: &ClientState,
-    path: &FsPath,
-    ino: Ino,
-    options: Option<&ChangeOptions>,
-) -> Option<Response> {
+pub(super) async fn appeared(client: &ClientState, ino: Ino, options: Option<&ChangeOptions>) -> Option<Response> {
     let asked = async {
         match options {
             Some(_) => client.masters.query(stat_inode(ino)).await,
-            None => stat_file(client, ino, path).await,
+            None => stat_file(client, ino).await,
         }
     };
     match tokio::time::timeout(SHUTDOWN_TIMEOUT, asked).await {
@@ -242,9 +235,7 @@ impl Upload {
         let first = length.map_or(1, |length| length.div_ceil(chunk_length).min(AHEAD.max(lanes as u64)));
         // With `Growing`, the masters would reserve a whole chunk even for a tiny file.
         let (room, reserved) = match room {
-            SizeHint::Growing if client.masters.has_reached(Feature::UploadChanges.level()) => {
-                (SizeHint::Whole { length: 0 }, 0)
-            }
+            SizeHint::Growing => (SizeHint::Whole { length: 0 }, 0),
             room => (room, u64::MAX),
         };
         let open = |avoid| Op::OpenSized {
@@ -504,9 +495,7 @@ impl Upload {
         };
         let answer = match self.command(publishing(op, &self.path, options)).await {
             Err(error) if error.code == ErrorCode::OutcomeUnknown => {
-                appeared(&self.client, &self.path, self.ino, options)
-                    .await
-                    .ok_or(error)?
+                appeared(&self.client, self.ino, options).await.ok_or(error)?
             }
             answer => answer?,
         };

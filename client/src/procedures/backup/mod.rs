@@ -8,7 +8,7 @@ use std::path::Path;
 use futures_util::{StreamExt as _, stream};
 use gabion_protocol::health::checks::{MASTERS_BEHIND, RESTORE_OPEN};
 use gabion_protocol::limits::BACKUP_PART_BYTES;
-use gabion_protocol::{Feature, mounts, text};
+use gabion_protocol::{mounts, text};
 
 use self::writer::BackupWriter;
 use super::Control;
@@ -83,7 +83,7 @@ async fn create_blocking(
             Ok(mut backup) => {
                 let cleaning = async {
                     backup.removed_backups = writer.prune(keep, &|note| control.note(note))?;
-                    record(operator, status.level, control).await
+                    operator.record_backup().await
                 };
                 backup.cleanup_error = cleaning.await.err();
                 return Ok(backup);
@@ -206,16 +206,4 @@ async fn copy_files(export: &StateExport, writer: &BackupWriter) -> Result<u64, 
         copied += file.bytes;
     }
     Ok(copied)
-}
-
-/// Tells a cluster at the feature level `level` about the new backup.
-async fn record(operator: &Operator, level: u32, control: &Control) -> Result<(), Error> {
-    if level >= Feature::Recovery.level() {
-        return operator.record_backup().await;
-    }
-    control.note(
-        "note: `gabion admin health` cannot warn you about outdated backups until the upgrade is finished; see \
-         `gabion admin upgrade status`",
-    );
-    Ok(())
 }

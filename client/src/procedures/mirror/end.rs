@@ -211,18 +211,6 @@ impl End {
             .map_err(|error| self.blame(error))
     }
 
-    /// Returns whether this end's cluster has [`gabion_protocol::Feature::MirrorRecovery`].
-    pub(super) async fn has_recovery(&self) -> Result<bool, Error> {
-        let ask = async {
-            // A mirror outlasts upgrades, and a round that goes by the old level would leave out the keys and settings.
-            if !self.client.has_mirror_recovery().await? {
-                self.client.state.masters.refresh_level().await?;
-            }
-            self.client.has_mirror_recovery().await
-        };
-        Box::pin(ask).await.map_err(|error| self.blame(error))
-    }
-
     /// Returns the end of the mirror `name` in the cluster of `client`.
     ///
     /// # Errors
@@ -295,14 +283,11 @@ impl End {
         checked.map_err(|error| self.blame(error))
     }
 
-    /// Returns the problems that this end knows of. A cluster below feature level 5 records none.
+    /// Returns the problems that this end knows of.
     ///
     /// # Errors
     /// Any error of reaching the masters.
     pub async fn condition(&self) -> Result<MirrorCondition, Error> {
-        if !self.has_recovery().await? {
-            return Ok(MirrorCondition::default());
-        }
         match self.ask(MirrorQuery::Condition(self.info.end)).await? {
             MirrorAnswer::Condition(condition) => Ok(*condition),
             _ => Err(unexpected()),

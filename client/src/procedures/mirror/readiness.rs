@@ -15,13 +15,6 @@ use crate::{Error, ErrorCode};
 /// # Errors
 /// [`ErrorCode::WrongRole`] unless the key may manage the directory.
 pub async fn takeover_gaps(target: &End) -> Result<Readiness, Error> {
-    if !target.has_recovery().await? {
-        let text = "keys and settings can be taken over only from feature level 5 on; finish the upgrade";
-        return Ok(Readiness {
-            gaps: vec![Gap::problem("NO_TAKEOVER", text)],
-            ..Readiness::default()
-        });
-    }
     match target.ask(MirrorQuery::Readiness(target.info.end)).await? {
         MirrorAnswer::Readiness(readiness) => Ok(*readiness),
         _ => Err(unexpected()),

@@ -77,7 +77,7 @@ impl Repairs {
 
 async fn damage(end: &End, snapshot: &MirrorSnapshot) -> Result<Vec<DamagedRange>, Error> {
     let (mut all, mut after) = (Vec::new(), None);
-    while end.has_recovery().await? {
+    loop {
         let query = MirrorQuery::Damage {
             end: end.info.end,
             snapshot: snapshot.clone(),

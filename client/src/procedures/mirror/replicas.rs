@@ -3,7 +3,7 @@
 //! A file with the source's default gets the target's default, because the sites may differ on purpose. Any other number is kept, as
 //! far as the target has chunkservers for it.
 
-use gabion_protocol::Feature;
+use gabion_protocol::hello::LEVEL_MAX;
 use gabion_protocol::messages::master::mirrors::ContentChange;
 use gabion_protocol::messages::master::{Query, Response};
 
@@ -33,7 +33,7 @@ impl<'a> Replicas<'a> {
             source_default: at_source.map_err(|error| changes.end.blame(error))?.replicas,
             target_default,
             most: target_default.max(u8::try_from(status.servers.len()).unwrap_or(u8::MAX)),
-            can_change: status.level >= Feature::SafeDefaults.level(),
+            can_change: status.level >= LEVEL_MAX,
         })
     }
 

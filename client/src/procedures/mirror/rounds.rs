@@ -79,7 +79,7 @@ pub(super) async fn complete(source: Option<&End>, target: &mut End, report: &mu
                 to: &state.base,
             },
         };
-        if state.rolls_back_from().is_some() && target.has_recovery().await? {
+        if state.rolls_back_from().is_some() {
             Box::pin(rollback::run(changes, round.cursor.clone())).await?;
         } else {
             let (entries, bytes) = Box::pin(pipeline::run(changes, target, round.cursor.clone())).await?;

@@ -154,7 +154,7 @@ async fn tell(end: &End, observation: Observation) {
             }
             Observation::BothWritable(is_so) => known.are_both_writable == *is_so,
         };
-        if !is_known && end.has_recovery().await? {
+        if !is_known {
             end.send(MirrorAction::Report(observation)).await?;
         }
         Ok(())

@@ -139,7 +139,7 @@ impl End {
 #[doc(hidden)]
 pub async fn guest_s3_keys(client: &Client, root: &FsPath) -> Result<Vec<GuestS3Key>, Error> {
     let mut all: Vec<GuestS3Key> = Vec::new();
-    while client.has_mirror_recovery().await? {
+    loop {
         let (root, after) = (
             root.clone(),
             all.last().map(|last| last.name.clone()).unwrap_or_default(),

@@ -15,7 +15,6 @@ mod scan;
 mod stripes;
 
 use futures_util::StreamExt as _;
-use gabion_protocol::Feature;
 use gabion_protocol::limits::{REPLY_SLOTS, SALVAGED_STRIPES_MAX};
 
 use super::Control;
@@ -64,10 +63,10 @@ pub struct Salvage {
 /// Prepares to salvage files into the directory `to`, which is created if necessary.
 ///
 /// # Errors
-/// [`ErrorCode::WrongVersion`] if the cluster's feature level is too low, [`ErrorCode::ReadOnly`] or
+/// [`ErrorCode::ReadOnly`] or
 /// [`ErrorCode::NotDirectory`] if `to` cannot take files, and any error of reaching the masters.
 pub async fn plan(client: &Client, to: &FsPath, options: &Options) -> Result<Salvage, Error> {
-    check_cluster(client, to).await?;
+    check_destination(client, to).await?;
     let remote_root = RemoteRoot::resolve(client, to).await?;
     Ok(Salvage {
         to: remote_root.locate(to)?,
@@ -180,17 +179,8 @@ pub async fn count_lost_stripes(client: &Client, options: &Options, control: &Co
     Ok(count)
 }
 
-/// Fails if the cluster cannot salvage files, or if they could not be put where they are wanted.
-async fn check_cluster(client: &Client, to: &FsPath) -> Result<(), Error> {
-    let level = client.operator().status().await?.level;
-    if level < Feature::Salvage.level() {
-        let message = format!(
-            "salvage requires feature level {}, but the cluster is at level {level}",
-            Feature::Salvage.level()
-        );
-        let help = "upgrade all servers, then run `gabion admin upgrade finish --apply`";
-        return Err(Error::refused(ErrorCode::WrongVersion, message, help));
-    }
+/// Fails if salvaged files could not be put where they are wanted.
+async fn check_destination(client: &Client, to: &FsPath) -> Result<(), Error> {
     let help = "pass a new or existing directory to --to";
     if to.is_in_snapshot() {
         let message = format!("cannot salvage into {to}: snapshots are read-only");

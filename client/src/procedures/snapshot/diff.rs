@@ -37,7 +37,7 @@ pub struct Difference {
 /// is reported as removed and added.
 ///
 /// Between two states of the same directory, the time depends on the number of changes, not on the size of the tree. That needs
-/// snapshots that were taken at feature level 4.
+/// snapshots that were taken by release 0.3.0 or later.
 ///
 /// # Errors
 /// The first error of `each` or of listing a directory.

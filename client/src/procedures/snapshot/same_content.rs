@@ -53,13 +53,9 @@ pub(in crate::procedures) async fn holds_same(
 async fn has_same_version(client: &Client, old: &FsPath, new: &FsPath) -> Result<bool, Error> {
     let root = client.at(Ino::ROOT);
     let stat = |path| root.stat(path, AttributeFilter::None);
-    match tokio::try_join!(stat(old), stat(new)) {
-        // Masters of earlier releases stop counting at the highest generation.
-        Ok((old, new)) => Ok(old.version() == new.version() && old.generation != u32::MAX),
-        // Masters of the first release do not report versions.
-        Err(error) if matches!(error.code(), ErrorCode::Protocol | ErrorCode::WrongVersion) => Ok(false),
-        Err(error) => Err(error),
-    }
+    let (old, new) = tokio::try_join!(stat(old), stat(new))?;
+    // Releases before 0.2.0 stopped counting at the highest generation.
+    Ok(old.version() == new.version() && old.generation != u32::MAX)
 }
 
 /// Whether both files consist of the same ranges of the same chunks, as a file and its restored copy do.

@@ -5,7 +5,7 @@ use gabion_protocol::messages::master::{DiffPage, Query, Response, SnapshotAnswe
 use super::same_content::holds_same;
 use crate::base::error::{Context as _, unpack};
 use crate::procedures::tree::place::remote_below;
-use crate::{Client, Entry, Error, ErrorCode, FsPath, Walk};
+use crate::{Client, Entry, Error, FsPath, Walk};
 
 /// Two states of a directory tree: a snapshot, and a later snapshot or the present.
 #[derive(Debug)]
@@ -28,11 +28,7 @@ impl States {
         if !is_in_newer {
             return self.all_names(below, false, each).await;
         }
-        let mut page = match self.page(below, None).await {
-            // Masters of earlier releases cannot compare directories.
-            Err(error) if error.code() == ErrorCode::Protocol => return self.all_names(below, true, each).await,
-            page => page?,
-        };
+        let mut page = self.page(below, None).await?;
         loop {
             for (old, new) in page.entries {
                 let is_same = self.is_same(below, old.as_ref().zip(new.as_ref())).await?;

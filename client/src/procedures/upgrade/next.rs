@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use gabion_protocol::health::Overview;
 use gabion_protocol::health::checks::{ADDRESS_UNREACHABLE, DISK_FAILED, STRIPES_CROWDED};
-use gabion_protocol::{ErrorCode, MasterId, text};
+use gabion_protocol::{MasterId, text};
 
 use super::step::{self, Cluster, Release, Server, State, Step};
 use crate::procedures::{Action, Control, NextStep};
@@ -50,21 +50,14 @@ pub(crate) async fn observe(operator: &Operator, began: Instant) -> Result<(Clus
         .iter()
         .map(|master| master_state(operator, master.id, &status));
     let states = join_all(states).await;
-    // After the states: a master that was found ready has answered this request too, if its release knows it.
-    let programs = match operator.programs().await {
-        Ok(programs) => Some(programs),
-        Err(error) if error.code() == ErrorCode::Protocol => None,
-        Err(error) => return Err(error),
-    };
+    // After the states: a master that was found ready has answered this request too.
+    let programs = operator.programs().await?;
     let overview = operator.overview().await?;
 
     let master = |(info, state): (&MasterInfo, State)| Server {
         name: format!("m{}", info.id),
         host: host(&info.client_address),
-        release: match &programs {
-            Some(programs) => programs.of_master(info.id).and_then(Release::of),
-            None => Some(Release::UNREPORTED),
-        },
+        release: programs.of_master(info.id).and_then(Release::of),
         state,
     };
     let mut followers: Vec<_> = status.masters.iter().zip(states).map(master).collect();
@@ -79,7 +72,7 @@ pub(crate) async fn observe(operator: &Operator, began: Instant) -> Result<(Clus
             state: State::Down,
         },
     };
-    let Programs { servers, .. } = programs.unwrap_or_default();
+    let Programs { servers, .. } = programs;
     let confirmed_damage = overview.servers.iter().map(|server| server.damaged).sum();
     let is_counted = overview.is_from_leader() && is_counted_since_restarts(&overview, &servers);
     let cluster = Cluster {

@@ -24,7 +24,7 @@ pub struct Status {
     pub can_finish: bool,
     /// The masters.
     pub masters: Vec<Readiness>,
-    /// The chunkservers; none if all masters are too old to list them.
+    /// The chunkservers.
     pub servers: Vec<Readiness>,
 }
 
@@ -213,36 +213,29 @@ pub async fn status(operator: &Operator) -> Result<Status, Error> {
 pub async fn plan_finish(operator: &Operator) -> Result<Status, Error> {
     let (status, programs) = survey(operator).await?;
     status.check_ready()?;
-    check_upgraded(&status, programs.as_ref(), &Program::own(Duration::ZERO))?;
+    check_upgraded(&status, &programs, &Program::own(Duration::ZERO))?;
     Ok(status)
 }
 
-async fn survey(operator: &Operator) -> Result<(Status, Option<Programs>), Error> {
+async fn survey(operator: &Operator) -> Result<(Status, Programs), Error> {
     let status = operator.upgrade_status().await?;
-    let programs = match operator.programs().await {
-        Ok(programs) => Some(programs),
-        // The masters are too old to tell.
-        Err(error) if error.code() == ErrorCode::Protocol => None,
-        Err(error) => return Err(error),
-    };
-    let servers = programs.clone().map(chunkservers).unwrap_or_default();
+    let programs = operator.programs().await?;
+    let servers = chunkservers(programs.clone());
     Ok((Status::new(&status, &servers), programs))
 }
 
 /// Fails if a server is known to run an older release than the program `own`. Two releases can have the same feature level.
-fn check_upgraded(status: &Status, programs: Option<&Programs>, own: &Program) -> Result<(), Error> {
+fn check_upgraded(status: &Status, programs: &Programs, own: &Program) -> Result<(), Error> {
     let is_old = |program: Option<&Program>| {
         program
             .and_then(Release::of)
             .is_some_and(|found| Some(found) < Release::of(own))
     };
-    let masters = status.masters.iter().filter(|master| {
-        status.newest_level < own.level || is_old(programs.and_then(|all| all.of_master(MasterId(master.id))))
-    });
-    let servers = programs
+    let masters = status
+        .masters
         .iter()
-        .flat_map(|all| &all.servers)
-        .filter(|server| is_old(server.program.as_ref()));
+        .filter(|master| status.newest_level < own.level || is_old(programs.of_master(MasterId(master.id))));
+    let servers = programs.servers.iter().filter(|server| is_old(server.program.as_ref()));
     let servers = servers.map(|server| text::printable(&server.name).into_owned());
     let old = Vec::from_iter(masters.map(Readiness::label).chain(servers));
     if old.is_empty() {
@@ -297,7 +290,7 @@ mod tests {
                 }],
             };
             let status = Status::new(&UpgradeStatus { level, newest, masters }, &programs.servers);
-            let checked = check_upgraded(&status, Some(&programs), &program(6, "0.5.1"));
+            let checked = check_upgraded(&status, &programs, &program(6, "0.5.1"));
             checked
                 .err()
                 .map(|error| error.details().message.rsplit(": ").next().unwrap().to_owned())

@@ -3,7 +3,6 @@
 //! The order is that of etcd and HDFS. Masters come first, because an older master does not know a newer server's requests. The
 //! leader is the last of them, so that leadership changes only once. Chunkservers follow, one at a time.
 
-use gabion_protocol::Feature;
 use gabion_protocol::messages::master::Program;
 
 /// A release of Gabion. Later ones compare as greater.
@@ -15,12 +14,6 @@ pub(crate) struct Release {
 }
 
 impl Release {
-    /// Stands for the releases that cannot report their version.
-    pub(crate) const UNREPORTED: Self = Self {
-        level: Feature::Programs.level() - 1,
-        version: [0, 1, 0],
-    };
-
     /// Returns the release of `program`; `None` if it has not reported its version yet.
     pub(crate) fn of(program: &Program) -> Option<Self> {
         let mut numbers = program.version.as_ref()?.split(['.', '-', '+']);

@@ -4,14 +4,12 @@ use std::collections::BTreeSet;
 
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
-use gabion_protocol::Feature;
 use gabion_protocol::messages::master::TrashEntry;
 use gabion_protocol::text::printable;
 
 use super::selection::{Choice, Selection};
 use super::{RestoreOptions, RestoreReport, unversioned};
 use crate::api::namespace::file_by_file::setting;
-use crate::base::error::Context as _;
 use crate::connections::masters::verbatim;
 use crate::procedures::permissions::{self, Run, unknown_directory_warning};
 use crate::procedures::snapshot::{holds_same, resolve};
@@ -97,13 +95,7 @@ pub async fn plan_restore(
         .is_some_and(|settings| settings.is_suspended)
     {
         let keep_ms = client.trash_summary().await?.keep_ms;
-        client
-            .state
-            .masters
-            .session()
-            .await
-            .context(|| format!("cannot restore {source}"))?;
-        if keep_ms == 0 || !client.is_known_at_level(Feature::OrdinaryVersions.level()) {
+        if keep_ms == 0 {
             return Err(Error::refused(
                 ErrorCode::InvalidArgument,
                 format!(

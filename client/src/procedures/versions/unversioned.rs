@@ -17,8 +17,7 @@ pub(super) async fn file(
         at_ms: Some(at_ms),
     };
     let entry = match client.trash_entry(&first).await {
-        // Masters of earlier releases do not know this reference.
-        Err(error) if matches!(error.code(), ErrorCode::NotFound | ErrorCode::Protocol) => return Ok(None),
+        Err(error) if error.code() == ErrorCode::NotFound => return Ok(None),
         found => found?.entry,
     };
     Ok((entry.is_file() && entry.modified_ms <= at_ms && Some(entry.modified_ms) > version_ms).then_some(first))

@@ -8,7 +8,8 @@ use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::hello::PeerInfo;
 use gabion_protocol::limits::{NOTICE_CACHE_MS_MAX, NOTICE_POLL_MS};
 use gabion_protocol::messages::Answer;
-use gabion_protocol::messages::master::{NoticePoll, Poll, PollAnswer, Receipt, Response, compat};
+use gabion_protocol::messages::master::{NoticePoll, Poll, PollAnswer, Receipt, Response};
+use gabion_protocol::previous::polls;
 use gabion_protocol::process::monotonic;
 use tokio::time::{sleep, timeout};
 
@@ -28,9 +29,9 @@ impl Master {
         Ok(Response::Polled(Box::new(self.await_news(peer, poll).await?)))
     }
 
-    /// Answers a poll that `peer` has sent in the form of an older release.
+    /// Answers a poll that `peer` has sent in the form of 0.4.0.
     pub(in crate::server) async fn older_poll(&self, peer: &PeerInfo, poll: Poll) -> Answer<Response> {
-        compat::polls::downgrade_answer(Box::pin(self.await_news(peer, poll)).await?)
+        polls::downgrade_answer(Box::pin(self.await_news(peer, poll)).await?)
     }
 
     async fn await_news(&self, peer: &PeerInfo, poll: Poll) -> Answer<PollAnswer> {

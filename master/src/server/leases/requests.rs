@@ -10,8 +10,9 @@ use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, LEASE_POLL_MS, MESSAGE_BYTES_MAX};
 use gabion_protocol::messages::master::{
     LeaseCursor, LeaseRenewal, LeaseRequest, Leased, MetadataPage, MetadataQuery, MetadataRead, Response,
-    SubscriptionId, compat,
+    SubscriptionId,
 };
+use gabion_protocol::previous::polls;
 use gabion_protocol::process::monotonic;
 
 use super::memory::Term;
@@ -36,9 +37,7 @@ impl Master {
         request: LeaseRequest,
     ) -> Result<Response, WireError> {
         match request {
-            LeaseRequest::Renew { cursor, waits } => {
-                self.older_poll(peer, compat::polls::from_renew(cursor, waits)).await
-            }
+            LeaseRequest::Renew { cursor, waits } => self.older_poll(peer, polls::from_renew(cursor, waits)).await,
             LeaseRequest::Leave(id) => {
                 let term = self.lease_term().await?;
                 let since = term.table.lock().active(peer.incarnation, id).map(|subscription| {

@@ -9,9 +9,8 @@ use gabion_protocol::ids::HolderId;
 use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::{HOLDER_SILENCE_MS, LOCK_POLL_MS};
 use gabion_protocol::locks::LockRange;
-use gabion_protocol::messages::master::{
-    GrantChange, HolderNews, HolderPoll, LockProbe, LockRequest, Response, compat,
-};
+use gabion_protocol::messages::master::{GrantChange, HolderNews, HolderPoll, LockProbe, LockRequest, Response};
+use gabion_protocol::previous::polls;
 use tokio::time::{Instant, timeout_at};
 
 use crate::server::channel::outbox::Wakeup;
@@ -50,9 +49,7 @@ impl Master {
         let (key, term) = (&peer.identity.holder(), self.leading()?.term);
         Ok(match request {
             LockRequest::Scope => Response::LockScope(self.lock_scope().await?),
-            LockRequest::Listen { holder, waits } => {
-                self.older_poll(peer, compat::polls::from_listen(holder, waits)).await?
-            }
+            LockRequest::Listen { holder, waits } => self.older_poll(peer, polls::from_listen(holder, waits)).await?,
             LockRequest::Change(change) => Response::LockGranted(self.change_grant(term, key, change).await?),
             LockRequest::Probe(probe) => Response::LockConflict(self.probe_lock(term, key, probe).await?),
             LockRequest::Recalled { holder, recall } => {

@@ -6,7 +6,6 @@ use gabion_protocol::locks::LockScope;
 
 use crate::server::shared::Master;
 use crate::settings::ClusterState;
-use gabion_state::read;
 
 impl Master {
     /// Returns the scope for a new mount.
@@ -17,8 +16,8 @@ impl Master {
     /// Returns the finding for an upgraded cluster whose operator has not chosen a scope yet.
     pub(in crate::server) async fn lock_scope_finding(&self) -> Result<Option<Finding>, WireError> {
         self.read_stale(|view| {
-            let (level, cluster) = (read::level(view)?, ClusterState::read(view)?);
-            Ok(cluster.and_then(|cluster| health::lock_scope_finding(level, cluster.chosen_locks())))
+            let cluster = ClusterState::read(view)?;
+            Ok(cluster.and_then(|cluster| health::lock_scope_finding(cluster.chosen_locks())))
         })
         .await
     }

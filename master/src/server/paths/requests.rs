@@ -93,9 +93,7 @@ impl Master {
                 .flatten()
                 .for_each(|answer| self.steer_reads(peer, answer));
         }
-        let (Response::Located(located) | Response::LocatedFile { located, .. } | Response::Opened { located, .. }) =
-            response
-        else {
+        let (Response::LocatedFile { located, .. } | Response::Opened { located, .. }) = response else {
             return;
         };
         if self.memory.paths.detours().is_none() {

@@ -13,10 +13,10 @@ use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::frame::{Frame, Kind};
 use gabion_protocol::hello::PeerInfo;
 use gabion_protocol::keys::Role;
-use gabion_protocol::messages::master::compat::{self, ReplyForm};
 use gabion_protocol::messages::master::{Call, ChunkserverCall, Envelope, Reply, Response};
 use gabion_protocol::messages::{Answer, decode};
 use gabion_protocol::net::{Connection, Incoming, Peer};
+use gabion_protocol::previous::polls;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{failures, roles};
@@ -121,13 +121,13 @@ async fn carry_out(
     let peer = &connection.peer().introduction;
     let handled = async {
         let mut ticket = None;
-        let (mut reply, form) = Box::pin(handle(&master, connection.peer(), &caller, &frame, &mut ticket)).await;
+        let mut reply = Box::pin(handle(&master, connection.peer(), &caller, &frame, &mut ticket)).await;
         // This spares clients from polling. Chunkservers talk to all masters anyway, and their heartbeats must not wait.
         if reply.answer.as_ref().is_err_and(lacks_leader)
             && peer.identity.role != Role::Chunkserver
             && Box::pin(master.raft.await_successor()).await
         {
-            (reply, _) = Box::pin(handle(&master, connection.peer(), &caller, &frame, &mut ticket)).await;
+            reply = Box::pin(handle(&master, connection.peer(), &caller, &frame, &mut ticket)).await;
         }
         if let Err(error) = &reply.answer {
             master.memory.counters.failures.record(error.code);
@@ -136,7 +136,7 @@ async fn carry_out(
         // A refused request has no slot, so it must not keep its message while the peer does not read.
         let stream = frame.stream;
         drop(frame);
-        send(&connection, stream, &form.answer(peer.level, reply)).await;
+        send(&connection, stream, &reply.into_answer()).await;
     };
     // Once the connection has ended, nobody can receive the answer. A command that was logged still counts.
     tokio::select! {
@@ -154,7 +154,7 @@ fn lacks_leader(error: &WireError) -> bool {
     )
 }
 
-/// Decodes a request and carries it out if `peer` may send it. Returns the reply, and the form in which `peer` expects it.
+/// Decodes a request and carries it out if `peer` may send it. Returns the reply.
 /// If the request is admitted, its ticket is left in `ticket`.
 async fn handle(
     master: &Arc<Master>,
@@ -162,17 +162,17 @@ async fn handle(
     caller: &Caller,
     frame: &Frame,
     ticket: &mut Option<Arc<Ticket>>,
-) -> (Reply, ReplyForm) {
-    let (Envelope { call, fields }, form) = match decode(&frame.message) {
-        Ok(request) => compat::upgrade_request(request),
+) -> Reply {
+    let Envelope { call, fields } = match decode::<Envelope>(&frame.message) {
+        Ok(request) => request,
         Err(error) => {
             let error = WireError::new(ErrorCode::Protocol, format!("cannot decode the request: {error}"))
                 .help("the client may be newer than this master; upgrade the masters first");
-            return (Err(error).into(), ReplyForm::Bare);
+            return Err(error).into();
         }
     };
     let Some(admitted) = master.memory.shares.admit(caller, &call) else {
-        return (Err(no_slot(master)).into(), form);
+        return Err(no_slot(master)).into();
     };
     let ticket = &*ticket.insert(admitted);
     // Without a leader, a refusal for overload would keep the client waiting through an outage.
@@ -180,10 +180,10 @@ async fn handle(
         && master.raft.is_established_leader()
         && let Err(error) = ticket.obey_cap().await
     {
-        return (Err(error).into(), form);
+        return Err(error).into();
     }
     if let Err(error) = admit(master, &peer.introduction, &call).await {
-        return (Err(error).into(), form);
+        return Err(error).into();
     }
     let (process, dependencies) = (peer.introduction.incarnation, Dependencies::of(&call));
     if let Some(cursor) = fields.lease_cursor {
@@ -202,7 +202,7 @@ async fn handle(
     if fields.wants_members {
         reply.fields.members = master.members().into_iter().map(|(_, address)| address).collect();
     }
-    (reply, form)
+    reply
 }
 
 /// Refuses a request that `peer` may not send, or that this master must not answer.
@@ -275,7 +275,7 @@ async fn dispatch(master: &Arc<Master>, sender: &Peer, call: Call, dependencies:
             ChunkserverCall::CountDegraded { within_ms } => Box::pin(master.count_degraded(within_ms)),
         },
         Call::Locks(request) => Box::pin(master.lock_request(peer, request)),
-        Call::Watch { cache_ms } => Box::pin(master.older_poll(peer, compat::polls::from_watch(cache_ms))),
+        Call::Watch { cache_ms } => Box::pin(master.older_poll(peer, polls::from_watch(cache_ms))),
         Call::Poll(poll) => Box::pin(master.poll(peer, poll)),
         Call::SignIn(request) => Box::pin(master.sign_in(sender, request)),
         Call::Clock { wall_ms } => Box::pin(master.clock_report(sender, wall_ms)),

@@ -71,83 +71,75 @@ mod tests {
     use super::*;
     use gabion_protocol::ids::*;
     use gabion_protocol::messages::master::{
-        Admin, DiskReport, Freshness, Heartbeat, InventoryReport, Load, Op, QueryOptions, Registration, Request,
-        ScrubProgress, ScrubReport, SessionCommand, compat,
+        Admin, ChunkserverCall, DiskReport, Freshness, Heartbeat, InventoryReport, Load, Op, Registration,
+        ScrubProgress, ScrubReport, SessionCommand,
     };
 
-    fn requests() -> Vec<(&'static str, Request)> {
+    fn requests() -> Vec<(&'static str, Call)> {
         let session = SessionId {
             opened: StateTime(0),
             random: 1,
         };
         let incarnation = Incarnation([0; 16]);
-        let query = |query| Request::Query {
-            query,
-            freshness: Freshness::Stale,
-        };
-        let with_options = |query| Request::QueryWithOptions {
-            query,
-            freshness: Freshness::Stale,
-            options: QueryOptions { base: None },
-        };
+        let query = |query| Call::query(query, Freshness::Stale);
         let chunk = ChunkId::from_bytes([0; 14]);
         vec![
-            ("session", Request::OpenSession),
-            ("session", Request::OpenTimedSession),
+            ("session", Call::OpenSession),
             (
                 "command",
-                Request::Command {
+                Call::from(SessionCommand {
                     request: RequestId { session, sequence: 1 },
                     answered_below: 1,
                     op: Op::Renew { uploads: vec![] },
-                },
+                }),
             ),
             (
                 "command",
-                Request::Commands(vec![SessionCommand {
-                    request: RequestId { session, sequence: 1 },
-                    answered_below: 1,
-                    op: Op::Renew { uploads: vec![] },
-                }]),
+                Call::Commands(vec![
+                    SessionCommand {
+                        request: RequestId { session, sequence: 1 },
+                        answered_below: 1,
+                        op: Op::Renew { uploads: vec![] },
+                    }
+                    .into(),
+                ]),
             ),
             ("status", query(Query::Status)),
             ("chunk", query(Query::Chunk { chunk })),
-            ("status", with_options(Query::Status)),
-            ("chunk", with_options(Query::Chunk { chunk })),
-            ("access", Request::Access { server: ServerId(1) }),
+            ("access", Call::Access { server: ServerId(1) }),
             (
                 "register",
-                Request::Register(Registration {
+                Call::Chunkserver(ChunkserverCall::Register(Registration {
                     server: None,
                     incarnation,
                     boot: 1,
                     address: "h:1".into(),
                     rack: String::new(),
-                }),
+                })),
             ),
             (
                 "beat",
-                Request::Beat(Heartbeat {
+                Call::Chunkserver(ChunkserverCall::Beat(Heartbeat {
                     server: ServerId(1),
                     incarnation,
                     epoch: Epoch::default(),
                     load: Load::default(),
                     done: vec![],
                     damaged: vec![],
-                }),
+                })),
             ),
             (
                 "scrub",
-                Request::ScrubReport(ScrubReport {
+                Call::Chunkserver(ChunkserverCall::ScrubReport(ScrubReport {
                     server: ServerId(1),
                     incarnation,
                     last_request_done: 0,
                     progress: ScrubProgress::default(),
-                }),
+                })),
             ),
             (
                 "inventory",
-                Request::Inventory(Box::new(InventoryReport {
+                Call::Chunkserver(ChunkserverCall::Inventory(Box::new(InventoryReport {
                     server: ServerId(1),
                     incarnation,
                     replicas: 0,
@@ -158,18 +150,18 @@ mod tests {
                     first: 0,
                     digests: vec![],
                     listed: None,
-                })),
+                }))),
             ),
             (
                 "disks",
-                Request::Disks(Box::new(DiskReport {
+                Call::Chunkserver(ChunkserverCall::Disks(Box::new(DiskReport {
                     server: ServerId(1),
                     incarnation,
                     disks: vec![],
                     leaving: vec![],
-                })),
+                }))),
             ),
-            ("admin", Request::Admin(Admin::MarkHash)),
+            ("admin", Call::Admin(Admin::MarkHash)),
         ]
     }
 
@@ -189,7 +181,7 @@ mod tests {
         ] {
             let identity = Identity { role, id: "x".into() };
             for (name, request) in requests() {
-                let checked = check(&identity, &compat::upgrade_request(request).0.call);
+                let checked = check(&identity, &request);
                 assert_eq!(checked.is_ok(), may.contains(&name), "{role} asks for {name}");
                 if let Err(error) = checked {
                     assert_eq!(error.code, ErrorCode::WrongRole);

@@ -32,7 +32,7 @@ struct Target {
 }
 
 #[rustfmt::skip]
-fn queries(target: &Target, session: SessionId) -> Vec<(Needs, Request)> {
+fn queries(target: &Target, session: SessionId) -> Vec<(Needs, Call)> {
     let (file, directory, base) = (|| path(&target.file), || path(&target.directory), target.base);
     let metadata = |path, read| {
         MetadataQuery { base: base.unwrap_or(Ino::ROOT), path, filter: AttributeFilter::All, no_symlinks: false, read }
@@ -87,15 +87,15 @@ fn queries(target: &Target, session: SessionId) -> Vec<(Needs, Request)> {
         let at = if matches!(read, MetadataRead::List { .. } | MetadataRead::ListStored { .. } | MetadataRead::Walk) { directory() } else { file() };
         (needs, Query::Metadata(metadata(at, read)))
     }));
-    let (freshness, options) = (Freshness::Linearizable, QueryOptions { base });
+    let freshness = Freshness::Linearizable;
     all.into_iter().map(|(needs, query)| match query {
-        Query::Metadata(_) | Query::Trashed { .. } | Query::TrashBelow { .. } => (needs, Request::Query { query, freshness }),
-        _ => (needs, Request::QueryWithOptions { query, freshness, options: options.clone() }),
+        Query::Metadata(_) | Query::Trashed { .. } | Query::TrashBelow { .. } => (needs, Call::query(query, freshness)),
+        _ => (needs, Call::Query { query, freshness, fields: QueryFields::default().base(base) }),
     }).collect()
 }
 
 #[rustfmt::skip]
-fn requests(session: SessionId) -> Vec<(Needs, Request)> {
+fn requests(session: SessionId) -> Vec<(Needs, Call)> {
     let (server, incarnation, chunk, text) = (SERVER, Incarnation([0; 16]), CHUNK, || "x".to_owned());
     let request = |sequence| RequestId { session, sequence };
     let change = || Op::SetAttributes { path: path("/t/a/d/f"), mode: Some(0o600), modified_ms: None };
@@ -103,25 +103,9 @@ fn requests(session: SessionId) -> Vec<(Needs, Request)> {
     let (query, freshness) = (|| Query::Stat { path: path("/t/a/d/f") }, Freshness::Stale);
     let seal = Seal { chunk, generation: Generation(1), file_offset: 0, length: 1, crc: 0, members: Vec::new() };
     let shared = SharedChunk { stock: Ino(0), generation: UploadGeneration(1), seal };
-    let mut all = samples! { Request:
-        Nothing: OpenSession,
-        Nothing: OpenTimedSession,
-        Nothing: Envelope(Envelope { call: Call::OpenSession, fields: RequestFields::default().wants_members(true) }),
-        Nothing: Locks(LockRequest::Scope),
-        Nothing: Watch { cache_ms: 0 },
-        AnyGrant: Access { server },
-        Read: Query { query: query(), freshness },
-        Read: QueryWithOptions { query: query(), freshness, options: QueryOptions { base: None } },
-        Write: Command { request: request(1), answered_below: 1, op: change() },
-        Write: Command { request: request(2), answered_below: 1, op: open("/t/a/d/new") },
-        Write: Commands(vec![command(3, change())]),
-        Write: CommandFor { user: text(), command: Box::new(command(4, change())) },
-        Write: CommandsFor(vec![UserCommand { user: Some(text()), command: command(6, change()) }]),
-        OtherRole: CommandsFor(vec![command(5, Op::Salvage(Vec::new())).into()]),
-        OtherRole: Command { request: request(5), answered_below: 1, op: Op::SetBalance { runs: false } },
-        OtherRole: Commands(vec![command(5, Op::Salvage(Vec::new()))]),
-        OtherRole: CommandFor { user: text(), command: Box::new(command(5, Op::SetQuota { path: path("/t/a/d"), change: QuotaChange::Clear })) },
-        OtherRole: Admin(Admin::Overview),
+    let reports = samples! { ChunkserverCall:
+        OtherRole: CountDegraded { within_ms: 0 },
+        OtherRole: DiskSpeeds(DiskSpeedReport { server, incarnation, disks: vec![] }),
         OtherRole: Register(Registration { server: None, incarnation, boot: 1, address: text(), rack: text() }),
         OtherRole: Beat(Heartbeat { server, incarnation, epoch: Epoch::default(), load: Load::default(), done: vec![], damaged: vec![] }),
         OtherRole: ScrubReport(ScrubReport { server, incarnation, last_request_done: 0, progress: ScrubProgress::default() }),
@@ -137,7 +121,7 @@ fn requests(session: SessionId) -> Vec<(Needs, Request)> {
         OtherRole: Revocations(RevocationReport::Remind(RevocationList::default())),
     };
     let with_fields = |sequence, op| CommandCall { fields: CommandFields::default().no_symlinks(true), ..command(sequence, op).into() };
-    let calls = samples! { Call:
+    let mut all = samples! { Call:
         Nothing: OpenSession,
         Nothing: Locks(LockRequest::Scope),
         Nothing: Watch { cache_ms: 0 },
@@ -152,6 +136,11 @@ fn requests(session: SessionId) -> Vec<(Needs, Request)> {
         Read: Query { query: query(), freshness, fields: QueryFields::default() },
         Write: Command(with_fields(7, change())),
         Write: Commands(vec![with_fields(8, change())]),
+        Write: Command(command(1, change()).into()),
+        Write: Command(command(2, open("/t/a/d/new")).into()),
+        Write: Command(CommandCall { user: Some(text()), ..command(4, change()).into() }),
+        OtherRole: Command(command(5, Op::SetBalance { runs: false }).into()),
+        OtherRole: Command(command(5, Op::SetQuota { path: path("/t/a/d"), change: QuotaChange::Clear }).into()),
         OtherRole: Command(with_fields(5, Op::Salvage(Vec::new()))),
         OtherRole: Commands(vec![with_fields(5, Op::Salvage(Vec::new()))]),
         Nothing: Encryption(EncryptionCall::IsComplete),
@@ -162,8 +151,7 @@ fn requests(session: SessionId) -> Vec<(Needs, Request)> {
         OtherRole: Admin(Admin::Overview),
         OtherRole: Chunkserver(ChunkserverCall::Traffic(TrafficReport { server, incarnation, read_bytes: 0, written_bytes: 0 })),
     };
-    let fields = || RequestFields::default().wants_members(true);
-    all.extend(calls.into_iter().map(|(needs, call)| (needs, Request::Envelope(Envelope { call, fields: fields() }))));
+    all.extend(reports.into_iter().map(|(needs, report)| (needs, Call::Chunkserver(report))));
     let admins = samples! { Admin:
         OtherRole: MarkHash,
         OtherRole: Nonce,
@@ -203,13 +191,13 @@ fn requests(session: SessionId) -> Vec<(Needs, Request)> {
         OtherRole: Shares(ShareRequest::Top { depth: 1 }),
         OtherRole: Space(SpaceRequest::Quotas { after: None }),
     };
-    all.extend(admins.into_iter().map(|(needs, admin)| (needs, Request::Admin(admin))));
+    all.extend(admins.into_iter().map(|(needs, admin)| (needs, Call::Admin(admin))));
     all
 }
 
 /// Returns the error code of an answer. A list that is empty counts as not found.
 fn code(answer: Result<Response, WireError>) -> Option<ErrorCode> {
-    match compat::upgrade_answer(answer).answer {
+    match answer {
         Ok(Response::Answers(mut answers)) => code(answers.remove(0)),
         Ok(Response::Records(mut records)) => records.remove(0).err().map(|error| error.code),
         Ok(Response::Trash(page)) if page.entries.is_empty() => Some(ErrorCode::NotFound),
@@ -224,7 +212,7 @@ fn code(answer: Result<Response, WireError>) -> Option<ErrorCode> {
 }
 
 async fn change_keys(operator: &mut Client, change: KeyChange) {
-    let request = Request::Admin(Admin::Keys(KeyRequest::Change { change, apply: true }));
+    let request = Call::Admin(Admin::Keys(KeyRequest::Change { change, apply: true }));
     operator.peer.ask(&request).await.unwrap();
 }
 
@@ -336,10 +324,7 @@ async fn a_request_is_answered_as_for_a_full_key_or_is_denied() {
                 limit: 9,
                 session,
             };
-            let request = Request::Query {
-                query,
-                freshness: Freshness::Linearizable,
-            };
+            let request = Call::query(query, Freshness::Linearizable);
             assert_eq!(
                 code(client.peer.ask(&request).await).is_none(),
                 holder.has(Needs::Read),
@@ -362,7 +347,10 @@ async fn a_forwarded_record_counts_as_its_signers_and_a_revoked_key_learns_why_i
     for _ in 0..3 {
         let chunk = shared(&mut ann, 1).await;
         let records = vec![SignedAppend::sign(order(&mut ann, file), &ann.peer.dialer.key)];
-        batches.push(Request::Append(Box::new(AppendBatch { chunk, records })));
+        batches.push(Call::Chunkserver(ChunkserverCall::Append(Box::new(AppendBatch {
+            chunk,
+            records,
+        }))));
     }
     let steps = [
         (grant("ann", "/t/a", Right::Write), None),
@@ -377,7 +365,7 @@ async fn a_forwarded_record_counts_as_its_signers_and_a_revoked_key_learns_why_i
 
     // A new connection is told the reason, and is then closed.
     let mut again = cluster.peer(Role::Client, "ann");
-    assert_eq!(code(again.ask(&Request::OpenSession).await), Some(ErrorCode::WrongKey));
+    assert_eq!(code(again.ask(&Call::OpenSession).await), Some(ErrorCode::WrongKey));
     let dialled = gabion_protocol::net::dial(&ann.peer.addresses[0], &ann.peer.dialer, HANG_TIMEOUT).await;
     if let Ok(connection) = dialled {
         tokio::time::timeout(HANG_TIMEOUT, connection.closed()).await.unwrap();

@@ -13,7 +13,7 @@ use super::repair::{beat_until, drop_order, replicate_order, replicated, row, st
 
 async fn plan(operator: &mut Client) -> BalancePlan {
     let (query, freshness) = (Query::BalancePlan, Freshness::Linearizable);
-    match operator.peer.ask(&Request::Query { query, freshness }).await.unwrap() {
+    match operator.peer.ask(&Call::query(query, freshness)).await.unwrap() {
         Response::BalancePlan(plan) => *plan,
         other => panic!("{other:?}"),
     }

@@ -7,20 +7,9 @@ use super::fake::*;
 use super::merges::stat;
 
 /// The commands of `ops`, as one request.
-fn together(client: &mut Client, ops: Vec<Op>) -> Request {
-    let commands = ops.into_iter().map(|op| match client.command(op) {
-        Request::Command {
-            request,
-            answered_below,
-            op,
-        } => SessionCommand {
-            request,
-            answered_below,
-            op,
-        },
-        other => panic!("{other:?}"),
-    });
-    Request::Commands(commands.collect())
+fn together(client: &mut Client, ops: Vec<Op>) -> Call {
+    let commands = ops.into_iter().map(|op| client.command(op).commands()[0].clone());
+    Call::Commands(commands.collect())
 }
 
 #[gabion_simulated_kernel::test]
@@ -66,6 +55,6 @@ async fn what_cannot_go_together_is_refused_before_anything_is_done() {
     }
     let query = Query::Stat { path: path("/d0") };
     let freshness = Freshness::Linearizable;
-    let absent = client.peer.ask(&Request::Query { query, freshness }).await.unwrap_err();
+    let absent = client.peer.ask(&Call::query(query, freshness)).await.unwrap_err();
     assert_eq!(absent.code, ErrorCode::NotFound);
 }

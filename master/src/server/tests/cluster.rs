@@ -31,7 +31,7 @@ async fn a_follower_redirects_and_a_dead_leader_costs_no_command() {
     client.run(mkdir("/before")).await.unwrap();
     let first = wait_for_leader(&masters).await;
     client.peer.at = (first + 1) % 3;
-    let redirect = client.peer.redirect(&Request::OpenSession).await;
+    let redirect = client.peer.redirect(&Call::OpenSession).await;
     assert_eq!(
         (redirect.code, redirect.action),
         (ErrorCode::NotLeader, Action::Redirect)
@@ -52,14 +52,14 @@ async fn a_follower_redirects_and_a_dead_leader_costs_no_command() {
     client.run(mkdir("/after")).await.unwrap();
     let second = wait_for_leader(&masters).await;
     assert_ne!(first, second);
-    let list = Request::Query {
-        query: Query::List {
+    let list = Call::query(
+        Query::List {
             path: path("/"),
             after: None,
             limit: 10,
         },
-        freshness: Freshness::Linearizable,
-    };
+        Freshness::Linearizable,
+    );
     let Response::Page(page) = client.peer.ask(&list).await.unwrap() else {
         panic!("no page");
     };
@@ -84,7 +84,7 @@ async fn without_a_majority_the_error_says_so_and_stopping_hands_over() {
     let polling = Polling::until("the last master misses its leader");
     let error = loop {
         // Until it has noticed, it sends to the leader it knew.
-        match client.peer.once(&Request::OpenSession).await {
+        match client.peer.once(&Call::OpenSession).await {
             Err(error) if error.code != ErrorCode::NotLeader => break error,
             other => {
                 assert!(other.is_err(), "no majority is left: {other:?}");

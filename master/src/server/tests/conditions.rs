@@ -18,7 +18,7 @@ fn set(server: ServerId, change: AdminStateChange, force: bool) -> Op {
 
 async fn query(operator: &mut Client, query: Query) -> Response {
     let freshness = Freshness::Linearizable;
-    operator.peer.ask(&Request::Query { query, freshness }).await.unwrap()
+    operator.peer.ask(&Call::query(query, freshness)).await.unwrap()
 }
 
 async fn plan(operator: &mut Client, server: ServerId) -> ServerPlan {

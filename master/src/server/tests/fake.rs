@@ -12,7 +12,8 @@ use gabion_protocol::ids::*;
 use gabion_protocol::inventory::{Bucket, Digests};
 use gabion_protocol::keys::{Identity, KeyFile, Role, connection_key};
 use gabion_protocol::messages::master::{
-    Heartbeat, InventoryReport, Load, Op, PlacementRequest, Registration, Request, Response, UploadOptions,
+    Call, ChunkserverCall, Envelope, Heartbeat, InventoryReport, Load, Op, PlacementRequest, Registration, Response,
+    SessionCommand, UploadOptions,
 };
 use gabion_protocol::net::{self, Connection, Dialer};
 use gabion_protocol::path::FsPath;
@@ -206,7 +207,7 @@ pub(super) struct Peer {
 
 impl Peer {
     /// One attempt, at the master it is connected to.
-    pub(super) async fn once(&mut self, request: &Request) -> Result<Response, WireError> {
+    pub(super) async fn once(&mut self, request: &Call) -> Result<Response, WireError> {
         let address = self.addresses[self.at].clone();
         let reusable = |(open, connection): &&(String, Connection)| *open == address && !connection.is_closed();
         let connection = match self.open.as_ref().filter(reusable) {
@@ -214,12 +215,13 @@ impl Peer {
             None => net::dial(&address, &self.dialer, HANG_TIMEOUT).await?,
         };
         self.open = Some((address, connection.clone()));
-        let asked = connection.call(Kind::MasterRequest, request, Bytes::new(), HANG_TIMEOUT);
+        let request = Envelope::new(request);
+        let asked = connection.call(Kind::MasterRequest, &request, Bytes::new(), HANG_TIMEOUT);
         asked.await.map(|(response, _)| response)
     }
 
     /// Sends `request` to a follower until that knows a leader, and returns its redirect.
-    pub(super) async fn redirect(&mut self, request: &Request) -> WireError {
+    pub(super) async fn redirect(&mut self, request: &Call) -> WireError {
         let polling = Polling::until("the follower knows a leader");
         loop {
             let error = self.once(request).await.unwrap_err();
@@ -232,7 +234,7 @@ impl Peer {
     }
 
     /// Until it is answered, or an error that another attempt will not change.
-    pub(super) async fn ask(&mut self, request: &Request) -> Result<Response, WireError> {
+    pub(super) async fn ask(&mut self, request: &Call) -> Result<Response, WireError> {
         let deadline = Instant::now() + HANG_TIMEOUT;
         while Instant::now() < deadline {
             let error = match self.once(request).await {
@@ -264,7 +266,7 @@ pub(super) struct Client {
 
 impl Client {
     pub(super) async fn begin(mut peer: Peer) -> Self {
-        let Response::Session { now, .. } = peer.ask(&Request::OpenSession).await.unwrap() else {
+        let Response::TimedSession { now, .. } = peer.ask(&Call::OpenSession).await.unwrap() else {
             panic!("no session");
         };
         let session = SessionId { opened: now, random: 7 };
@@ -276,9 +278,9 @@ impl Client {
     }
 
     /// The next command, ready to be sent any number of times.
-    pub(super) fn command(&mut self, op: Op) -> Request {
+    pub(super) fn command(&mut self, op: Op) -> Call {
         self.sequence += 1;
-        Request::Command {
+        Call::from(SessionCommand {
             request: RequestId {
                 session: self.session,
                 sequence: self.sequence,
@@ -286,7 +288,7 @@ impl Client {
             // Nothing is given up, so that any command can be repeated.
             answered_below: 1,
             op,
-        }
+        })
     }
 
     pub(super) async fn run(&mut self, op: Op) -> Result<Response, WireError> {
@@ -344,7 +346,10 @@ impl FakeServer {
             address: address.clone(),
             rack: String::new(),
         };
-        let registered = peer.ask(&Request::Register(registration)).await.unwrap();
+        let registered = peer
+            .ask(&Call::Chunkserver(ChunkserverCall::Register(registration)))
+            .await
+            .unwrap();
         let Response::Registered { server } = registered else {
             panic!("{registered:?}");
         };
@@ -367,7 +372,10 @@ impl FakeServer {
 
     /// Heartbeats, and says nothing of what it held before: the masters believe that it has what they give it from now on.
     pub(super) async fn beat(&mut self) -> Result<Response, WireError> {
-        let answer = self.peer.ask(&Request::Beat(self.beat.clone())).await?;
+        let answer = self
+            .peer
+            .ask(&Call::Chunkserver(ChunkserverCall::Beat(self.beat.clone())))
+            .await?;
         self.report(Vec::new()).await?;
         Ok(answer)
     }
@@ -395,7 +403,9 @@ impl FakeServer {
             digests,
             listed: None,
         };
-        self.peer.ask(&Request::Inventory(Box::new(report))).await
+        self.peer
+            .ask(&Call::Chunkserver(ChunkserverCall::Inventory(Box::new(report))))
+            .await
     }
 
     /// Heartbeats for as long as the task lives.
@@ -404,7 +414,10 @@ impl FakeServer {
             let mut server = self;
             loop {
                 // Without a leader it asks again.
-                let _ = server.peer.once(&Request::Beat(server.beat.clone())).await;
+                let _ = server
+                    .peer
+                    .once(&Call::Chunkserver(ChunkserverCall::Beat(server.beat.clone())))
+                    .await;
                 tokio::time::sleep(Duration::from_millis(100)).await;
                 server.peer.at = (server.peer.at + 1) % server.peer.addresses.len();
             }

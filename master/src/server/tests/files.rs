@@ -6,11 +6,8 @@ use gabion_protocol::messages::master::*;
 
 use super::fake::*;
 
-fn stat(text: &str) -> Request {
-    Request::Query {
-        query: Query::Stat { path: path(text) },
-        freshness: Freshness::Linearizable,
-    }
+fn stat(text: &str) -> Call {
+    Call::query(Query::Stat { path: path(text) }, Freshness::Linearizable)
 }
 
 #[gabion_simulated_kernel::test]
@@ -45,7 +42,7 @@ async fn roles_and_keys_are_held_apart() {
     let cluster = Cluster::of(1);
     let masters = cluster.start().await;
     let mut client = cluster.client().await;
-    let mark = Request::Admin(Admin::MarkHash);
+    let mark = Call::Admin(Admin::MarkHash);
     assert_eq!(client.peer.ask(&mark).await.unwrap_err().code, ErrorCode::WrongRole);
     let mut forger = cluster.peer(Role::Client, "ann");
     forger.dialer.key = Key::random();
@@ -57,10 +54,7 @@ async fn roles_and_keys_are_held_apart() {
     let Response::Marked { index } = marked else {
         panic!("{marked:?}");
     };
-    let hash = Request::Query {
-        query: Query::StateHash { index },
-        freshness: Freshness::Stale,
-    };
+    let hash = Call::query(Query::StateHash { index }, Freshness::Stale);
     let polling = Polling::until("the state is hashed");
     loop {
         let Response::StateHash { hash, applied } = operator.ask(&hash).await.unwrap() else {
@@ -85,7 +79,8 @@ async fn a_frame_that_is_no_request_is_refused_and_the_next_one_served() {
     let kind = gabion_protocol::frame::Kind::MasterRequest;
     let garbage = connection.call::<_, Response>(kind, &(250u8, 1u64), bytes::Bytes::new(), HANG_TIMEOUT);
     assert_eq!(garbage.await.unwrap_err().code, ErrorCode::Protocol);
-    let opened = connection.call::<_, Response>(kind, &Request::OpenSession, bytes::Bytes::new(), HANG_TIMEOUT);
+    let open = Envelope::new(Call::OpenSession);
+    let opened = connection.call::<_, Response>(kind, &open, bytes::Bytes::new(), HANG_TIMEOUT);
     assert!(opened.await.is_ok());
     stop(masters).await;
 }

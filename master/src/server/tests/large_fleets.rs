@@ -32,7 +32,12 @@ async fn a_server_that_waits_for_a_slow_master_is_alive() {
     }
     server.beat.load.streams = 7;
     let (id, incarnation, sent) = (server.beat.server, server.beat.incarnation, monotonic());
-    let heartbeat = tokio::spawn(async move { server.peer.once(&Request::Beat(server.beat.clone())).await });
+    let heartbeat = tokio::spawn(async move {
+        server
+            .peer
+            .once(&Call::Chunkserver(ChunkserverCall::Beat(server.beat.clone())))
+            .await
+    });
     let seen = || master.fleet.read(|fleet| *fleet.seen(id, incarnation).unwrap());
     let polling = Polling::until("the heartbeat and the wait for its answer are recorded");
     while seen().load.streams != 7 {
@@ -56,7 +61,7 @@ async fn the_slow_leader_of_a_large_cluster_answers_without_taking_the_results()
     let master = &masters[0].master;
     cluster.client().await;
     let mut server = register_numbered(&cluster, 0..SMALL_FLEET_MAX + 1).await.remove(0);
-    let beat = Request::Beat(server.beat.clone());
+    let beat = Call::Chunkserver(ChunkserverCall::Beat(server.beat.clone()));
     let mut is_taken = async || match server.peer.ask(&beat).await.unwrap() {
         Response::HeartbeatReply { epoch, .. } => epoch.is_some(),
         other => panic!("{other:?}"),
@@ -161,7 +166,10 @@ async fn followers_keep_digests_only_in_a_large_cluster() {
         .iter()
         .position(|one| !one.raft().is_established_leader())
         .unwrap();
-    let (follower, beat) = (&masters[server.peer.at].master, Request::Beat(server.beat.clone()));
+    let (follower, beat) = (
+        &masters[server.peer.at].master,
+        Call::Chunkserver(ChunkserverCall::Beat(server.beat.clone())),
+    );
     let (id, incarnation) = (server.beat.server, server.beat.incarnation);
     let has_digests = || follower.replica_digests.known(id, Bucket::new(0).unwrap()).is_some();
     let polling = Polling::until("the follower has recorded a heartbeat");
@@ -202,14 +210,18 @@ async fn more_disks_than_fit_a_message_are_listed_in_pages() {
             disks: vec![disk.clone(); 250],
             leaving: Vec::new(),
         };
-        server.peer.ask(&Request::Disks(Box::new(report))).await.unwrap();
+        server
+            .peer
+            .ask(&Call::Chunkserver(ChunkserverCall::Disks(Box::new(report))))
+            .await
+            .unwrap();
     }
     let mut operator = cluster.operator().await;
-    let refused = operator.peer.ask(&Request::Admin(Admin::DiskStatus)).await;
+    let refused = operator.peer.ask(&Call::Admin(Admin::DiskStatus)).await;
     assert_eq!(refused.unwrap_err().code, ErrorCode::LimitExceeded);
     let (mut pages, mut after) = (Vec::new(), None);
     for _ in 0..3 {
-        let answer = operator.peer.ask(&Request::Admin(Admin::DiskPage { after })).await;
+        let answer = operator.peer.ask(&Call::Admin(Admin::DiskPage { after })).await;
         let Ok(Response::DiskPage { servers, more }) = answer else {
             panic!("{answer:?}");
         };

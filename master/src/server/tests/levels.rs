@@ -24,14 +24,14 @@ fn low(masters: u64) -> Cluster {
 }
 
 async fn upgrade_status(operator: &mut Peer) -> UpgradeStatus {
-    match operator.ask(&Request::Admin(Admin::UpgradeStatus)).await.unwrap() {
+    match operator.ask(&Call::Admin(Admin::UpgradeStatus)).await.unwrap() {
         Response::UpgradeStatus(status) => status,
         other => panic!("{other:?}"),
     }
 }
 
 async fn finish(operator: &mut Peer, level: u32) -> Result<Response, WireError> {
-    operator.ask(&Request::Admin(Admin::FinishUpgrade { level })).await
+    operator.ask(&Call::Admin(Admin::FinishUpgrade { level })).await
 }
 
 async fn wait_level(operator: &mut Peer, level: u32) {
@@ -217,7 +217,7 @@ async fn an_older_master_is_not_added_to_a_cluster_that_has_risen() {
         masters[0].raft().pretend_level(config.id, LEVEL_MIN);
     }
     let add = |at: usize| {
-        Request::Admin(Admin::AddMaster {
+        Call::Admin(Admin::AddMaster {
             id: MasterId(joining[at].id),
             raft_address: joining[at].raft_listen.clone(),
             client_address: joining[at].client_listen.clone(),

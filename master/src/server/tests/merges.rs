@@ -28,10 +28,7 @@ fn build_order(orders: &[Order]) -> Option<CompactOrder> {
 }
 
 pub(super) async fn stat(client: &mut Client, text: &str) -> Entry {
-    let query = Request::Query {
-        query: Query::Stat { path: path(text) },
-        freshness: Freshness::Linearizable,
-    };
+    let query = Call::query(Query::Stat { path: path(text) }, Freshness::Linearizable);
     let Response::Entry(entry) = client.peer.ask(&query).await.unwrap() else {
         panic!("no file");
     };

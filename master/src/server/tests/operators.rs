@@ -10,15 +10,12 @@ use super::cluster::wait_for_leader;
 use super::fake::*;
 use crate::server::start;
 
-fn transfer(to: Option<u64>) -> Request {
-    Request::Admin(Admin::TransferLeader { to: to.map(MasterId) })
+fn transfer(to: Option<u64>) -> Call {
+    Call::Admin(Admin::TransferLeader { to: to.map(MasterId) })
 }
 
 async fn status(peer: &mut Peer) -> Status {
-    let request = Request::Query {
-        query: Query::Status,
-        freshness: Freshness::Linearizable,
-    };
+    let request = Call::query(Query::Status, Freshness::Linearizable);
     match peer.ask(&request).await.unwrap() {
         Response::Status(status) => *status,
         other => panic!("{other:?}"),
@@ -46,7 +43,7 @@ async fn only_operators_run_the_cluster_and_only_the_leader_obeys() {
         Admin::MarkHash,
     ];
     for admin in requests {
-        let request = Request::Admin(admin);
+        let request = Call::Admin(admin);
         for role in [Role::Client, Role::Chunkserver] {
             let mut other = cluster.peer(role, "eve");
             other.at = leads;
@@ -94,7 +91,7 @@ async fn a_master_is_added_and_removed_once_and_its_id_is_burnt() {
     let config = cluster.joining(4);
     let fourth = start(&config).await.unwrap();
     let add = |id: u64| {
-        Request::Admin(Admin::AddMaster {
+        Call::Admin(Admin::AddMaster {
             id: MasterId(id),
             raft_address: config.raft_listen.clone(),
             client_address: config.client_listen.clone(),
@@ -113,7 +110,7 @@ async fn a_master_is_added_and_removed_once_and_its_id_is_burnt() {
         4,
         "repeated, it changes nothing"
     );
-    let remove = Request::Admin(Admin::RemoveMaster { id: MasterId(4) });
+    let remove = Call::Admin(Admin::RemoveMaster { id: MasterId(4) });
     assert_eq!(operator.ask(&remove).await.unwrap(), Response::Done);
     assert_eq!(status(&mut operator).await.masters.len(), 3);
     let again = operator.ask(&remove).await.unwrap_err();
@@ -133,7 +130,7 @@ async fn a_snapshot_is_made_when_asked_for_and_asking_twice_does_no_harm() {
     client.run(mkdir("/a")).await.unwrap();
     let mut operator = cluster.peer(Role::Operator, "root");
     assert_eq!(status(&mut operator).await.snapshot, None);
-    let snapshot = Request::Admin(Admin::Snapshot);
+    let snapshot = Call::Admin(Admin::Snapshot);
     for _ in 0..2 {
         let at_least = status(&mut operator).await.applied;
         assert_eq!(operator.ask(&snapshot).await.unwrap(), Response::Done);
@@ -144,10 +141,7 @@ async fn a_snapshot_is_made_when_asked_for_and_asking_twice_does_no_harm() {
     }
     stop(masters).await;
     let masters = cluster.start().await;
-    let stat = Request::Query {
-        query: Query::Stat { path: path("/a") },
-        freshness: Freshness::Linearizable,
-    };
+    let stat = Call::query(Query::Stat { path: path("/a") }, Freshness::Linearizable);
     client.peer.ask(&stat).await.unwrap();
     stop(masters).await;
 }

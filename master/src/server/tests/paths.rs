@@ -14,8 +14,7 @@ async fn report(peer: &mut Peer, to: ServerId, fault: Option<Fault>) {
         fault,
         age_ms: 0,
     }]);
-    let fields = RequestFields::default();
-    peer.ask(&Request::Envelope(Envelope { call, fields })).await.unwrap();
+    peer.ask(&call).await.unwrap();
 }
 
 async fn findings(master: &Master) -> Vec<String> {
@@ -36,7 +35,7 @@ async fn unhealthy(client: &mut Client) -> Vec<ServerId> {
         session: client.session,
     };
     let freshness = Freshness::Linearizable;
-    let Response::Located(located) = client.peer.ask(&Request::Query { query, freshness }).await.unwrap() else {
+    let Response::LocatedFile { located, .. } = client.peer.ask(&Call::query(query, freshness)).await.unwrap() else {
         panic!("not located");
     };
     located.extents[0]

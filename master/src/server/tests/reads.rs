@@ -75,18 +75,18 @@ impl Stored {
         ino: Option<Ino>,
         offset: u64,
     ) -> Result<Located, gabion_protocol::WireError> {
-        let request = Request::Query {
-            query: Query::Locate {
+        let request = Call::query(
+            Query::Locate {
                 path: path(text),
                 ino,
                 offset,
                 limit: 4,
                 session: self.client.session,
             },
-            freshness: Freshness::Linearizable,
-        };
+            Freshness::Linearizable,
+        );
         match self.client.peer.ask(&request).await? {
-            Response::Located(located) => Ok(located),
+            Response::LocatedFile { located, .. } => Ok(located),
             other => panic!("{other:?}"),
         }
     }
@@ -123,7 +123,7 @@ async fn only_listings_wait_while_the_most_listings_are_being_read() {
             limit: 9,
         };
         let freshness = Freshness::Linearizable;
-        lister.peer.ask(&Request::Query { query, freshness }).await
+        lister.peer.ask(&Call::query(query, freshness)).await
     });
     for _ in 0..100 {
         stored.locate("/f", None, 0).await.unwrap();
@@ -178,19 +178,16 @@ async fn a_file_is_located_with_tokens_that_are_good_for_reading_it_only() {
     assert!(beyond.extents.is_empty() && !beyond.more, "{:?}", beyond.extents);
     // Servers read names from nobody.
     let mut server = stored.cluster.peer(Role::Chunkserver, "one");
-    let stat = Request::Query {
-        query: Query::Stat { path: path("/f") },
-        freshness: Freshness::Linearizable,
-    };
+    let stat = Call::query(Query::Stat { path: path("/f") }, Freshness::Linearizable);
     assert_eq!(server.once(&stat).await.unwrap_err().code, ErrorCode::WrongRole);
     stored.stop().await;
 }
 
-fn with_options(query: Query, base: Option<Ino>) -> Request {
-    Request::QueryWithOptions {
+fn with_options(query: Query, base: Option<Ino>) -> Call {
+    Call::Query {
         query,
         freshness: Freshness::Linearizable,
-        options: QueryOptions { base },
+        fields: QueryFields::default().base(base),
     }
 }
 
@@ -338,11 +335,8 @@ async fn a_reader_of_a_snapshot_never_gets_the_live_file_when_the_link_to_it_goe
     stored.stop().await;
 }
 
-fn status_of(freshness: Freshness) -> Request {
-    Request::Query {
-        query: Query::Status,
-        freshness,
-    }
+fn status_of(freshness: Freshness) -> Call {
+    Call::query(Query::Status, freshness)
 }
 
 async fn status(peer: &mut Peer) -> Status {
@@ -410,9 +404,7 @@ async fn a_reported_copy_is_passed_over_and_counted_once() {
     for _ in 0..2 {
         assert_eq!(stored.client.peer.ask(&command).await.unwrap(), Response::Done);
     }
-    let Request::Command { op, .. } = command else {
-        panic!("a command");
-    };
+    let op = command.commands()[0].command.op.clone();
     assert_eq!(stored.client.run(op.clone()).await.unwrap(), Response::Done, "and anew");
     let located = stored.locate("/f", None, 0).await.unwrap();
     for replica in &located.extents[0].replicas {
@@ -424,14 +416,14 @@ async fn a_reported_copy_is_passed_over_and_counted_once() {
         polling.pause().await;
     }
     let mut server = stored.cluster.peer(Role::Chunkserver, "one");
-    let request = Request::Command {
+    let request = Call::from(SessionCommand {
         request: RequestId {
             session: stored.client.session,
             sequence: 99,
         },
         answered_below: 1,
         op,
-    };
+    });
     assert_eq!(server.once(&request).await.unwrap_err().code, ErrorCode::WrongRole);
     stored.stop().await;
 }

@@ -47,14 +47,12 @@ pub(super) async fn shared(client: &mut Client, records: u64) -> SharedChunk {
 
 /// A writer's order for its next record.
 pub(super) fn order(client: &mut Client, file: Ino) -> AppendCommand {
-    let Request::Command {
+    let call = client.command(mkdir("/unused"));
+    let SessionCommand {
         request,
         answered_below,
         ..
-    } = client.command(mkdir("/unused"))
-    else {
-        panic!()
-    };
+    } = call.commands()[0].command;
     AppendCommand {
         writer: client.peer.dialer.identity.clone(),
         request,
@@ -81,10 +79,10 @@ async fn what_a_chunkserver_brings_is_done_once_and_only_if_its_writers_signed_i
     let keys = writers.each_ref().map(|writer| writer.peer.dialer.key.clone());
     let mut carrier = cluster.peer(Role::Chunkserver, "one");
     let append = |signed: [SignedAppend; 2]| {
-        Request::Append(Box::new(AppendBatch {
+        Call::Chunkserver(ChunkserverCall::Append(Box::new(AppendBatch {
             chunk: chunk.clone(),
             records: signed.to_vec(),
-        }))
+        })))
     };
     let sign = |at: usize, key: usize| SignedAppend::sign(orders[at].clone(), &keys[key]);
     // The second in the name of the other.
@@ -112,11 +110,11 @@ async fn what_a_chunkserver_brings_is_done_once_and_only_if_its_writers_signed_i
         crc: 7,
     };
     let lease = None;
-    let again = Request::Command {
+    let again = Call::from(SessionCommand {
         request: orders[0].request,
         answered_below: 1,
         op: Op::ChangeFile(FileChange { file, lease, what }),
-    };
+    });
     let told = writers[0].peer.ask(&again).await.unwrap();
     assert_eq!(told, Response::Spliced { offset: 10, length: 20 });
     assert_eq!(stat(&mut writers[0], "/log").await.length, 30);

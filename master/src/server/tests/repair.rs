@@ -45,10 +45,7 @@ pub(super) async fn store(client: &mut Client, text: &str, bytes: &[u8]) -> (Chu
 }
 
 pub(super) async fn row(client: &mut Client, chunk: ChunkId) -> ChunkInfo {
-    let query = Request::Query {
-        query: Query::Chunk { chunk },
-        freshness: Freshness::Linearizable,
-    };
+    let query = Call::query(Query::Chunk { chunk }, Freshness::Linearizable);
     let Response::Chunk(info) = client.peer.ask(&query).await.unwrap() else {
         panic!("no chunk");
     };

@@ -88,10 +88,7 @@ async fn without_room_on_a_majority_only_what_frees_room_is_taken() {
     client.run(Op::Renew { uploads: vec![] }).await.unwrap();
     let mut server = FakeServer::register(&cluster, "one").await;
     server.beat().await.unwrap();
-    let stat = Request::Query {
-        query: Query::Stat { path: path("/made") },
-        freshness: Freshness::Linearizable,
-    };
+    let stat = Call::query(Query::Stat { path: path("/made") }, Freshness::Linearizable);
     client.peer.ask(&stat).await.unwrap();
     // One has room again: that is a majority, and nobody was restarted.
     leave_free(&cluster, (first + 2) % 3, None);

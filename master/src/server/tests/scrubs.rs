@@ -59,17 +59,17 @@ async fn until_ordered(server: &mut FakeServer, wanted: &[Order]) {
 }
 
 async fn reports(client: &mut Client, chunk: ChunkId) -> bool {
-    let request = Request::Query {
-        query: Query::Locate {
+    let request = Call::query(
+        Query::Locate {
             path: path("/f"),
             ino: None,
             offset: 0,
             limit: 1,
             session: client.session,
         },
-        freshness: Freshness::Linearizable,
-    };
-    let Response::Located(located) = client.peer.ask(&request).await.unwrap() else {
+        Freshness::Linearizable,
+    );
+    let Response::LocatedFile { located, .. } = client.peer.ask(&request).await.unwrap() else {
         panic!("not located");
     };
     assert_eq!(located.extents[0].chunk, chunk);
@@ -128,7 +128,12 @@ async fn tell(server: &mut FakeServer, obeyed: u64, bytes_done: u64) -> Option<u
             ..ScrubProgress::default()
         },
     };
-    match server.peer.ask(&Request::ScrubReport(report)).await.unwrap() {
+    match server
+        .peer
+        .ask(&Call::Chunkserver(ChunkserverCall::ScrubReport(report)))
+        .await
+        .unwrap()
+    {
         Response::ScrubAnswer { epoch: Some(_), start } => start,
         other => panic!("{other:?}"),
     }
@@ -144,7 +149,7 @@ async fn a_scrub_is_asked_for_until_every_server_has_begun() {
     two.beat().await.unwrap();
     assert_eq!(tell(&mut one, 0, 5).await, None);
     let mut operator = cluster.peer(Role::Operator, "ann");
-    let start = |servers| Request::Admin(Admin::StartScrub { request: 7, servers });
+    let start = |servers| Call::Admin(Admin::StartScrub { request: 7, servers });
     let asking = async { operator.ask(&start(vec![])).await.unwrap() };
     let obeying = async {
         let polling = Polling::until("the scrub is requested");
@@ -164,7 +169,7 @@ async fn a_scrub_is_asked_for_until_every_server_has_begun() {
             waiting: vec![]
         }
     );
-    let Response::ScrubStatus(told) = operator.ask(&Request::Admin(Admin::ScrubStatus)).await.unwrap() else {
+    let Response::ScrubStatus(told) = operator.ask(&Call::Admin(Admin::ScrubStatus)).await.unwrap() else {
         panic!("no status");
     };
     let seen: Vec<_> = told

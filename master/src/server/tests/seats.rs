@@ -89,11 +89,11 @@ async fn clients_keep_only_clients_out() {
     let mut server = FakeServer::register(&cluster, "one").await;
     server.beat().await.unwrap();
     let mut operator = cluster.peer(Role::Operator, "root");
-    operator.ask(&Request::Admin(Admin::MarkHash)).await.unwrap();
+    operator.ask(&Call::Admin(Admin::MarkHash)).await.unwrap();
     // A seat comes back with the end of its connection.
     taken.pop().unwrap().close();
     let mut again = cluster.peer(Role::Client, "ann");
-    again.ask(&Request::OpenSession).await.unwrap();
+    again.ask(&Call::OpenSession).await.unwrap();
     master.stop().await;
 }
 
@@ -111,7 +111,7 @@ async fn a_key_that_has_all_connections_gives_one_up_for_another_key() {
         taken.push(dial(address, &greedy, HANG_TIMEOUT).await.unwrap());
     }
     let mut ann = cluster.peer(Role::Client, "ann");
-    ann.ask(&Request::OpenSession).await.unwrap();
+    ann.ask(&Call::OpenSession).await.unwrap();
     tokio::time::timeout(HANG_TIMEOUT, taken.pop().unwrap().closed())
         .await
         .unwrap();

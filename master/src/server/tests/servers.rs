@@ -116,15 +116,26 @@ async fn only_a_registered_directory_beats_and_only_for_itself() {
     let mut unknown = one.beat.clone();
     unknown.server = ServerId(99);
     assert_eq!(
-        one.peer.once(&Request::Beat(unknown)).await.unwrap_err().code,
+        one.peer
+            .once(&Call::Chunkserver(ChunkserverCall::Beat(unknown)))
+            .await
+            .unwrap_err()
+            .code,
         ErrorCode::NotFound
     );
     let mut copy = one.beat.clone();
     copy.incarnation = Incarnation([9; 16]);
-    let refused = one.peer.once(&Request::Beat(copy)).await.unwrap_err();
+    let refused = one
+        .peer
+        .once(&Call::Chunkserver(ChunkserverCall::Beat(copy)))
+        .await
+        .unwrap_err();
     assert_eq!(refused.code, ErrorCode::StaleDirectory);
     let mut impostor = cluster.peer(Role::Chunkserver, "two");
-    let refused = impostor.once(&Request::Beat(one.beat.clone())).await.unwrap_err();
+    let refused = impostor
+        .once(&Call::Chunkserver(ChunkserverCall::Beat(one.beat.clone())))
+        .await
+        .unwrap_err();
     assert_eq!(refused.code, ErrorCode::WrongRole);
     stop(masters).await;
 }
@@ -214,10 +225,7 @@ async fn copies_of_a_given_up_upload_are_dropped_once_their_tokens_have_expired(
         panic!("no answer");
     };
     assert!(orders.is_empty(), "what is done is noted before the answer");
-    let row = Request::Query {
-        query: Query::Chunk { chunk },
-        freshness: Freshness::Linearizable,
-    };
+    let row = Call::query(Query::Chunk { chunk }, Freshness::Linearizable);
     let Response::Chunk(info) = client.peer.ask(&row).await.unwrap() else {
         panic!("no chunk");
     };
@@ -236,13 +244,13 @@ async fn a_name_goes_to_another_directory_only_while_its_server_is_silent() {
     FakeServer::register(&cluster, "two").await;
     let address = one.address.clone();
     let register = |server, incarnation| {
-        Request::Register(Registration {
+        Call::Chunkserver(ChunkserverCall::Register(Registration {
             server,
             incarnation,
             boot: 2,
             address: address.clone(),
             rack: String::new(),
-        })
+        }))
     };
     one.beat().await.unwrap();
     let mut other = cluster.peer(Role::Chunkserver, "one");

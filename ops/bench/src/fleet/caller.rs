@@ -7,7 +7,7 @@ use bytes::Bytes;
 use gabion_protocol::frame::Kind;
 use gabion_protocol::hello::Target;
 use gabion_protocol::keys::{Identity, Role, RootKey};
-use gabion_protocol::messages::master::{Freshness, Op, Query, Request, Response};
+use gabion_protocol::messages::master::{Call, Envelope, Freshness, Op, Query, Response, SessionCommand};
 use gabion_protocol::net::{Connection, Dialer, TlsPolicy, dial};
 use gabion_protocol::{Action, ErrorCode, Incarnation, RequestId, SessionId, WireError};
 
@@ -45,10 +45,11 @@ pub(super) fn dialer(root: &RootKey, role: Role, name: &str) -> Dialer {
 /// Sends one request on `connection`, and returns its answer.
 pub(super) async fn ask_once(
     connection: &Connection,
-    request: &Request,
+    request: &Call,
     timeout: Duration,
 ) -> Result<Response, WireError> {
-    let call = connection.call(Kind::MasterRequest, request, Bytes::new(), timeout);
+    let request = Envelope::new(request);
+    let call = connection.call(Kind::MasterRequest, &request, Bytes::new(), timeout);
     Ok(call.await?.0)
 }
 
@@ -85,7 +86,7 @@ impl Caller {
     }
 
     /// Sends `request` to the master that it takes for the leader, and to no other.
-    async fn attempt(&mut self, request: &Request) -> Result<Response, WireError> {
+    async fn attempt(&mut self, request: &Call) -> Result<Response, WireError> {
         let connection = match self.connection.take().filter(|open| !open.is_retired()) {
             Some(open) => open,
             None => dial(&self.masters[self.at], &self.dialer, DIAL).await?,
@@ -94,7 +95,7 @@ impl Caller {
     }
 
     /// Sends `request` until the leader has answered it.
-    pub(super) async fn ask(&mut self, request: &Request) -> Result<Response, WireError> {
+    pub(super) async fn ask(&mut self, request: &Call) -> Result<Response, WireError> {
         let began = Instant::now();
         loop {
             let error = match self.attempt(request).await {
@@ -125,7 +126,7 @@ impl Caller {
 
     pub(super) async fn query(&mut self, query: Query) -> Result<Response, WireError> {
         let freshness = Freshness::Linearizable;
-        self.ask(&Request::Query { query, freshness }).await
+        self.ask(&Call::query(query, freshness)).await
     }
 
     /// Returns the id of its last command, and opens a session if it has none.
@@ -133,8 +134,8 @@ impl Caller {
         if let Some(last) = self.last {
             return Ok(last);
         }
-        let session = match self.ask(&Request::OpenSession).await? {
-            Response::Session { now, .. } => SessionId {
+        let session = match self.ask(&Call::OpenSession).await? {
+            Response::TimedSession { now, .. } => SessionId {
                 opened: now,
                 random: random(),
             },
@@ -147,11 +148,11 @@ impl Caller {
         let mut request = self.last_request().await?;
         request.sequence += 1;
         self.last = Some(request);
-        let command = Request::Command {
+        let command = Call::from(SessionCommand {
             request,
             answered_below: request.sequence,
             op,
-        };
+        });
         self.ask(&command).await
     }
 }

@@ -2,12 +2,10 @@
 
 use super::*;
 use crate::access::{DirectoryGrant, Right, Rights};
-use crate::ids::RequestId;
 use crate::keys::{Identity, Role};
 use crate::messages::master::{
-    Admin, AuditAction, AuditEntry, AuditGap, AuditPage, AuditQuery, AuditRecord, ConnectionKind, DefaultAccess,
-    KeyChange, KeyInfo, KeyList, KeyPlan, KeyRequest, KeyUse, Op, OwnRights, Query, Request, Response, SessionCommand,
-    UserCommand,
+    Admin, AuditAction, AuditEntry, AuditGap, AuditPage, AuditQuery, AuditRecord, Call, ConnectionKind, DefaultAccess,
+    KeyChange, KeyInfo, KeyList, KeyPlan, KeyRequest, KeyUse, OwnRights, Query, Response,
 };
 
 fn ann() -> Identity {
@@ -17,7 +15,7 @@ fn ann() -> Identity {
     }
 }
 
-fn requests() -> Vec<Request> {
+fn requests() -> Vec<Call> {
     let names = || vec!["ann".to_owned()];
     let changes = [
         KeyChange::Grant {
@@ -41,28 +39,7 @@ fn requests() -> Vec<Request> {
         path: Some(path()),
         key: Some("ann".to_owned()),
     }));
-    let request = RequestId {
-        session: session(),
-        sequence: 8,
-    };
-    let command = Box::new(SessionCommand {
-        request,
-        answered_below: 7,
-        op: Op::Renew { uploads: Vec::new() },
-    });
-    let user = "u".to_owned();
-    let batch = [Some(user.clone()), None].map(|user| UserCommand {
-        user,
-        command: (*command).clone(),
-    });
-    admins
-        .into_iter()
-        .map(Request::Admin)
-        .chain([
-            Request::CommandFor { user, command },
-            Request::CommandsFor(batch.into()),
-        ])
-        .collect()
+    admins.into_iter().map(Call::Admin).collect()
 }
 
 fn responses() -> [Response; 4] {
@@ -152,7 +129,7 @@ pub(super) fn access() -> Vec<String> {
         },
     ];
     [
-        lines("master request", &requests()),
+        request_lines(&requests()),
         lines("query", &queries),
         lines("master response", &responses()),
     ]

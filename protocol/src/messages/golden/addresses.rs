@@ -3,7 +3,7 @@
 use super::*;
 
 pub(super) fn addresses() -> Vec<String> {
-    use master::{AddressReport, Request, Response};
+    use master::{AddressReport, Call, Response};
     let report = AddressReport {
         server: ServerId(6),
         incarnation: Incarnation([7; 16]),
@@ -11,7 +11,7 @@ pub(super) fn addresses() -> Vec<String> {
         masters: vec!["m".to_owned()],
     };
     let failure = Some("x".to_owned());
-    let mut all = lines("master request", &[Request::Addresses(Box::new(report))]);
+    let mut all = request_lines(&[Call::Chunkserver(master::ChunkserverCall::Addresses(Box::new(report)))]);
     all.extend(lines("master response", &[Response::Reachability { failure }]));
     all
 }

@@ -20,7 +20,7 @@ pub(super) fn batches() -> Vec<String> {
     };
     let refused = WireError::new(ErrorCode::NoSpace, "m");
     [
-        lines("master request", &[master::Request::Commands(vec![command])]),
+        request_lines(&[master::Call::Commands(vec![command.into()])]),
         lines(
             "master response",
             &[master::Response::Answers(vec![

@@ -7,7 +7,7 @@ use crate::paths::{Fault, Observation, Remote};
 pub(super) fn envelope() -> Vec<String> {
     use master::{
         Admin, Call, Capacity, ChunkserverCall, CommandCall, CommandFields, Defaults, Direction, Envelope, FailureReport, Freshness,
-        LockRequest, Op, Query, QueryFields, Reply, ReplyFields, Request, RequestFields, Response, SessionCommand, TrafficReport,
+        LockRequest, Op, Query, QueryFields, Reply, ReplyFields, RequestFields, Response, SessionCommand, TrafficReport,
     };
     let request = RequestId { session: session(), sequence: 7 };
     let plain = CommandCall::from(SessionCommand { request, answered_below: 6, op: Op::Renew { uploads: Vec::new() } });
@@ -35,7 +35,7 @@ pub(super) fn envelope() -> Vec<String> {
         Call::ReportPaths(faults.into_iter().chain([healed]).collect()),
     ];
     covers(&calls, 11);
-    let request = |call, wants_members| Request::Envelope(Envelope { call, fields: RequestFields::default().wants_members(wants_members) });
+    let request = |call, wants_members| Envelope { call, fields: RequestFields::default().wants_members(wants_members) };
     let mut requests = Vec::from(calls.map(|call| request(call, false)));
     requests.push(request(Call::OpenSession, true));
 

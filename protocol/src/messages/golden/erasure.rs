@@ -7,7 +7,7 @@ use crate::erasure::Layout;
 pub(super) fn erasure() -> Vec<String> {
     use master::{
         Admin, DirectoryPolicy, EncodeOrder, ErasureAnswer, ErasurePolicy, ErasureRequest, ErasureSavings, ErasureUsage, FoundShard,
-        FoundStripe, LostStripe, Order, OrderResult, Query, Replica, ReplicaSource, Request, Response, ShardInfo, StripeInfo, StripeState,
+        FoundStripe, LostStripe, Order, OrderResult, Query, Replica, ReplicaSource, Call, Response, ShardInfo, StripeInfo, StripeState,
     };
     let (scheme, chunk, replica) = ("2+2".parse().unwrap(), token().grant.chunk, ReplicaNumber(9));
     let (layout, path) = (Layout::new(scheme, 3 << 20).unwrap(), || FsPath::parse("/a").unwrap());
@@ -43,7 +43,7 @@ pub(super) fn erasure() -> Vec<String> {
     ];
     let mut all = lines("order", &orders);
     all.extend(lines("order result", &[OrderResult::StripeChecked { first_shard: chunk, failure: Some("f".to_owned()) }]));
-    all.extend(lines("master request", &requests.map(Admin::Erasure).map(Request::Admin)));
+    all.extend(request_lines(&requests.map(Admin::Erasure).map(Call::Admin)));
     all.extend(lines("query", &[Query::Stripe { chunk }, Query::ErasureSavings]));
     all.extend(lines("master response", &responses));
     all.extend(lines("data request", &[data::Request::ReadForClient { token: token(), offset: 300, length: 301 }]));

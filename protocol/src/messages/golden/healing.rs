@@ -78,33 +78,33 @@ pub(super) fn repair() -> Vec<String> {
     all
 }
 
-pub(super) fn scrub_requests() -> Vec<master::Request> {
-    use master::{Admin, Heartbeat, OrderResult, Request, ScrubReport};
+pub(super) fn scrub_requests() -> Vec<master::Call> {
+    use master::{Admin, Call, Heartbeat, OrderResult, ScrubReport};
     let incarnation = Incarnation([2; 16]);
     let intact = OrderResult::Intact {
         chunk: chunk(),
         replica: ReplicaNumber(2),
     };
     vec![
-        Request::ScrubReport(ScrubReport {
+        Call::Chunkserver(master::ChunkserverCall::ScrubReport(ScrubReport {
             server: ServerId(3),
             incarnation,
             last_request_done: 4,
             progress: scrub_progress(),
-        }),
-        Request::Admin(Admin::StartScrub {
+        })),
+        Call::Admin(Admin::StartScrub {
             request: 5,
             servers: vec![ServerId(3)],
         }),
-        Request::Admin(Admin::ScrubStatus),
-        Request::Beat(Heartbeat {
+        Call::Admin(Admin::ScrubStatus),
+        Call::Chunkserver(master::ChunkserverCall::Beat(Heartbeat {
             server: ServerId(3),
             incarnation,
             epoch: Epoch::default(),
             load: load(),
             done: vec![intact],
             damaged: vec![],
-        }),
+        })),
     ]
 }
 
@@ -190,14 +190,14 @@ fn inventory_report(digests: usize) -> master::InventoryReport {
     }
 }
 
-pub(super) fn inventory_requests() -> Vec<master::Request> {
-    use master::{Admin, Request};
+pub(super) fn inventory_requests() -> Vec<master::Call> {
+    use master::{Admin, Call};
     let mut listed = inventory_report(1);
     listed.listed = Some(page());
     vec![
-        Request::Inventory(Box::new(listed)),
-        Request::Admin(Admin::InventoryStatus),
-        Request::Admin(Admin::AcceptUnknown { server: ServerId(3) }),
+        Call::Chunkserver(master::ChunkserverCall::Inventory(Box::new(listed))),
+        Call::Admin(Admin::InventoryStatus),
+        Call::Admin(Admin::AcceptUnknown { server: ServerId(3) }),
     ]
 }
 
@@ -226,8 +226,8 @@ pub(super) fn inventory_responses() -> Vec<master::Response> {
     ]
 }
 
-pub(super) fn disk_requests() -> Vec<master::Request> {
-    use master::{Admin, DiskReport, Request};
+pub(super) fn disk_requests() -> Vec<master::Call> {
+    use master::{Admin, Call, DiskReport};
     let chunk = chunk();
     let report = DiskReport {
         server: ServerId(3),
@@ -236,10 +236,10 @@ pub(super) fn disk_requests() -> Vec<master::Request> {
         leaving: vec![(chunk, ReplicaNumber(2))],
     };
     vec![
-        Request::Disks(Box::new(report)),
-        Request::Admin(Admin::DiskStatus),
-        Request::Admin(Admin::InspectChunk { chunk }),
-        Request::Admin(Admin::RepairChunk { chunk }),
+        Call::Chunkserver(master::ChunkserverCall::Disks(Box::new(report))),
+        Call::Admin(Admin::DiskStatus),
+        Call::Admin(Admin::InspectChunk { chunk }),
+        Call::Admin(Admin::RepairChunk { chunk }),
     ]
 }
 
@@ -294,9 +294,9 @@ pub(super) fn disk_responses() -> Vec<master::Response> {
     vec![Response::Disks(vec![server]), Response::ChunkReport(Box::new(report))]
 }
 
-pub(super) fn drained_requests() -> Vec<master::Request> {
-    use master::{Admin, Request};
-    vec![Request::Admin(Admin::DrainDisk {
+pub(super) fn drained_requests() -> Vec<master::Call> {
+    use master::{Admin, Call};
+    vec![Call::Admin(Admin::DrainDisk {
         server: ServerId(3),
         disk: [4; 16],
         drain: true,
@@ -337,7 +337,7 @@ fn a_steady_beat_is_small() {
         highest.counter = 3 * counter;
         digests.add(highest, ReplicaNumber(9 * counter));
     }
-    let beat = master::Request::Beat(master::Heartbeat {
+    let beat = master::Call::Chunkserver(master::ChunkserverCall::Beat(master::Heartbeat {
         server: ServerId(300),
         incarnation: Incarnation([2; 16]),
         epoch: Epoch {
@@ -354,7 +354,7 @@ fn a_steady_beat_is_small() {
         },
         done: vec![],
         damaged: vec![],
-    });
+    }));
     let told: Vec<_> = Bucket::all().map(|bucket| digests.of(bucket).to_be_bytes()).collect();
     assert!(told.iter().all(|digest| *digest != [0; 8]), "every bucket has replicas");
     for (at, digests) in told.chunks(crate::limits::INVENTORY_DIGESTS).enumerate() {
@@ -364,7 +364,7 @@ fn a_steady_beat_is_small() {
             highest: Some(highest),
             ..inventory_report(0)
         };
-        let report = master::Request::Inventory(Box::new(report));
+        let report = master::Call::Chunkserver(master::ChunkserverCall::Inventory(Box::new(report)));
         let bytes = encode(&beat).len() + encode(&report).len() + 2 * crate::frame::HEADER_BYTES;
         println!(
             "beat {} B, report {} B, with their frames {bytes} B",
@@ -387,5 +387,11 @@ fn a_page_of_a_bucket_fits_a_message() {
     let mut page = page();
     page.replicas = vec![(last, ReplicaNumber(u64::MAX)); crate::limits::INVENTORY_PAGE];
     report.listed = Some(page);
-    assert!(encode(&master::Request::Inventory(Box::new(report))).len() <= crate::limits::MESSAGE_BYTES_MAX);
+    assert!(
+        encode(&master::Call::Chunkserver(master::ChunkserverCall::Inventory(
+            Box::new(report)
+        )))
+        .len()
+            <= crate::limits::MESSAGE_BYTES_MAX
+    );
 }

@@ -69,7 +69,7 @@ fn overview() -> Overview {
 }
 
 pub(super) fn health() -> Vec<String> {
-    use master::{Admin, Freshness, Request, Response};
+    use master::{Admin, Call, Freshness, Response};
     let events = |from| Admin::Events {
         from,
         freshness: Freshness::Stale,
@@ -97,7 +97,7 @@ pub(super) fn health() -> Vec<String> {
         last: 4,
         more: true,
     };
-    let mut all = lines("master request", &admins.map(Request::Admin));
+    let mut all = request_lines(&admins.map(Call::Admin));
     all.extend(lines(
         "master response",
         &[Response::Overview(Box::new(overview())), Response::Events(page)],
@@ -108,6 +108,8 @@ pub(super) fn health() -> Vec<String> {
         read_bytes: 300,
         written_bytes: 4,
     };
-    all.extend(lines("master request", &[Request::Traffic(traffic)]));
+    all.extend(request_lines(&[Call::Chunkserver(master::ChunkserverCall::Traffic(
+        traffic,
+    ))]));
     all
 }

@@ -4,7 +4,7 @@ use super::*;
 
 #[rustfmt::skip]
 pub(super) fn large_fleets() -> Vec<String> {
-    use master::{Admin, AdminState, Query, Request, Response, ServerDisks, ServerPlan, ServerState};
+    use master::{Admin, AdminState, Query, Call, Response, ServerDisks, ServerPlan, ServerState};
     let server = ServerId(3);
     let state = ServerState { info: status().servers.remove(0), condition: AdminState::InService, retired: false };
     let plan = Box::new(ServerPlan {
@@ -13,7 +13,7 @@ pub(super) fn large_fleets() -> Vec<String> {
     });
     let servers = vec![ServerDisks { server, name: "c".to_owned(), age_ms: None, disks: vec![] }];
     let responses = [Response::DiskPage { servers, more: true }, Response::ServerEstimate { plan, is_exact: true }];
-    let mut all = lines("master request", &[Request::Admin(Admin::DiskPage { after: Some(server) })]);
+    let mut all = request_lines(&[Call::Admin(Admin::DiskPage { after: Some(server) })]);
     all.extend(lines("query", &[Query::ServerEstimate { server }]));
     all.extend(lines("master response", &responses));
     all

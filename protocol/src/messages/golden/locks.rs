@@ -6,7 +6,7 @@ use crate::locks::{LockClass, LockRange, LockScope, LockTarget};
 #[rustfmt::skip]
 pub(super) fn locks() -> Vec<String> {
     use master::{
-        Admin, GrantChange, HolderCommand, HolderInfo, HolderRequest, LockProbe, LockRequest, Op, Recall, Recalls, Request, Response,
+        Admin, GrantChange, HolderCommand, HolderInfo, HolderRequest, LockProbe, LockRequest, Op, Recall, Recalls, Call, Response,
     };
     let (holder, file, description) = (HolderId(300), Ino(4), || "d".to_owned());
     let [flock, target] = LockClass::ALL.map(|class| LockTarget { file, class });
@@ -32,8 +32,8 @@ pub(super) fn locks() -> Vec<String> {
         Response::Holders(vec![HolderInfo { id: holder, key, description: description(), opened_ms: -2, grants: 3, silent_ms: 4, delegations: 5 }]),
     ];
     let mut all = lines("op", &commands.map(Op::Holder));
-    all.extend(lines("master request", &requests.map(Request::Locks)));
-    all.extend(lines("master request", &admins.map(Admin::Holders).map(Request::Admin)));
+    all.extend(request_lines(&requests.map(Call::Locks)));
+    all.extend(request_lines(&admins.map(Admin::Holders).map(Call::Admin)));
     all.extend(lines("master response", &responses));
     all.extend(lines("error code", &[ErrorCode::HolderEnded]));
     all

@@ -165,31 +165,34 @@ pub(super) fn admins() -> Vec<master::Admin> {
     ]
 }
 
-pub(super) fn master_requests() -> Vec<master::Request> {
-    use master::{Damage, Freshness, Heartbeat, OrderResult, Registration, Request};
+pub(super) fn master_requests() -> Vec<master::Call> {
+    use master::{Call, Damage, Freshness, Heartbeat, OrderResult, Registration};
     let request = RequestId {
         session: session(),
         sequence: 1,
     };
-    let mut all = vec![Request::OpenSession];
-    all.extend(ops().into_iter().map(|op| Request::Command {
-        request,
-        answered_below: 1,
-        op,
+    let mut all = vec![Call::OpenSession];
+    all.extend(ops().into_iter().map(|op| {
+        Call::from(master::SessionCommand {
+            request,
+            answered_below: 1,
+            op,
+        })
     }));
-    all.extend(queries().into_iter().map(|query| Request::Query {
-        query,
-        freshness: Freshness::Linearizable,
-    }));
-    all.push(Request::Access { server: ServerId(3) });
-    all.push(Request::Register(Registration {
+    all.extend(
+        queries()
+            .into_iter()
+            .map(|query| Call::query(query, Freshness::Linearizable)),
+    );
+    all.push(Call::Access { server: ServerId(3) });
+    all.push(Call::Chunkserver(master::ChunkserverCall::Register(Registration {
         server: None,
         incarnation: Incarnation([2; 16]),
         boot: 1,
         address: "h".into(),
         rack: "r".into(),
-    }));
-    all.push(Request::Beat(Heartbeat {
+    })));
+    all.push(Call::Chunkserver(master::ChunkserverCall::Beat(Heartbeat {
         server: ServerId(3),
         incarnation: Incarnation([2; 16]),
         epoch: Epoch {
@@ -206,8 +209,8 @@ pub(super) fn master_requests() -> Vec<master::Request> {
             replica: ReplicaNumber(2),
             what: "w".into(),
         }],
-    }));
-    all.extend(admins().into_iter().map(Request::Admin));
+    })));
+    all.extend(admins().into_iter().map(Call::Admin));
     all
 }
 
@@ -215,14 +218,6 @@ pub(super) fn master_responses() -> Vec<master::Response> {
     use master::*;
     vec![
         Response::Done,
-        Response::Session {
-            now: StateTime(5),
-            defaults: Defaults {
-                replicas: 3,
-                chunk_bytes: 64,
-            },
-            masters: vec![(MasterId(1), "h".into())],
-        },
         Response::Entry(entry()),
         Response::Upload {
             upload: Ino(2),
@@ -245,21 +240,27 @@ pub(super) fn master_responses() -> Vec<master::Response> {
             entries: vec![entry()],
             more: true,
         }),
-        Response::Located(Located {
-            entry: entry(),
-            extents: vec![Extent {
-                offset: 1,
-                length: 2,
-                chunk: chunk(),
-                chunk_offset: 3,
-                chunk_length: 4,
-                chunk_crc: 5,
-                generation: Generation(1),
-                replicas: vec![replica()],
-            }],
-            servers: vec![access()],
-            more: false,
-        }),
+        Response::LocatedFile {
+            handle: FileHandle {
+                base: Ino(300),
+                path: path(),
+            },
+            located: Located {
+                entry: entry(),
+                extents: vec![Extent {
+                    offset: 1,
+                    length: 2,
+                    chunk: chunk(),
+                    chunk_offset: 3,
+                    chunk_length: 4,
+                    chunk_crc: 5,
+                    generation: Generation(1),
+                    replicas: vec![replica()],
+                }],
+                servers: vec![access()],
+                more: false,
+            },
+        },
         Response::Chunk(ChunkInfo {
             chunk: chunk(),
             state: ChunkState::Sealed,

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 
-use super::lines;
+use super::{lines, request_lines};
 use crate::ids::{ClusterId, MasterId, Timeline};
 use crate::messages::master::{
-    Admin, BackupFile, BackupRequest, BackupSource, ExportPage, MissingFile, Order, RecoveryAnswer, Request, Response,
+    Admin, BackupFile, BackupRequest, BackupSource, Call, ExportPage, MissingFile, Order, RecoveryAnswer, Response,
     RestoreRequest, RestoreStatus,
 };
 
@@ -66,7 +66,7 @@ pub(super) fn recovery() -> Vec<String> {
             next: Some(vec![3]),
         },
     ];
-    let mut all = lines("master request", &requests.map(Request::Admin));
+    let mut all = request_lines(&requests.map(Call::Admin));
     all.extend(lines("master response", &answers.map(Response::Recovery)));
     all
 }

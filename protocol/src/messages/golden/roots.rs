@@ -4,7 +4,7 @@ use super::*;
 use crate::keys::{Identity, Role};
 
 pub(super) fn roots() -> Vec<String> {
-    use master::{Admin, HeldRoots, MasterRoots, OldKey, Order, Request, Response, RootId, RootRequest, RootStatus};
+    use master::{Admin, Call, HeldRoots, MasterRoots, OldKey, Order, Response, RootId, RootRequest, RootStatus};
     let (force, apply) = (false, true);
     let requests = [RootRequest::Status, RootRequest::Retire { force, apply }];
     let held = HeldRoots {
@@ -37,7 +37,7 @@ pub(super) fn roots() -> Vec<String> {
         orders: vec![Order::RetireRoots { oldest: 2 }],
         masters: Vec::new(),
     };
-    let mut all = lines("master request", &requests.map(Admin::Roots).map(Request::Admin));
+    let mut all = request_lines(&requests.map(Admin::Roots).map(Call::Admin));
     all.extend(lines("master response", &[Response::Roots(status), reply]));
     all
 }

@@ -2,7 +2,7 @@
 
 use super::lines;
 use crate::ids::{MasterId, StateTime};
-use crate::messages::master::{Defaults, Request, Response};
+use crate::messages::master::{Defaults, Response};
 
 pub(super) fn timed() -> Vec<String> {
     let session = Response::TimedSession {
@@ -15,7 +15,5 @@ pub(super) fn timed() -> Vec<String> {
         lifetime_ms: 6,
         level: 7,
     };
-    let mut all = lines("master request", &[Request::OpenTimedSession]);
-    all.extend(lines("master response", &[session]));
-    all
+    lines("master response", &[session])
 }

@@ -3,7 +3,7 @@
 use super::*;
 
 pub(super) fn settings() -> Vec<String> {
-    use master::{Admin, Request, Response, SettingChange, SettingInfo, SettingList, SettingMutability, SettingSource};
+    use master::{Admin, Call, Response, SettingChange, SettingInfo, SettingList, SettingMutability, SettingSource};
     let info = |source, mutability| SettingInfo {
         key: "k".to_owned(),
         value: Some("v".to_owned()),
@@ -36,7 +36,7 @@ pub(super) fn settings() -> Vec<String> {
         warnings: vec!["w".to_owned()],
     };
     let responses = [Response::Settings(list), Response::SettingChange(Box::new(change))];
-    let mut all = lines("master request", &requests.map(Request::Admin));
+    let mut all = request_lines(&requests.map(Call::Admin));
     all.extend(lines("master response", &responses));
     all
 }

@@ -5,7 +5,7 @@ use crate::keys::{Identity, Role};
 use crate::tls::TlsMode;
 
 pub(super) fn tls() -> Vec<String> {
-    use master::{Admin, PlainKey, Request, Response, TlsStatus};
+    use master::{Admin, Call, PlainKey, Response, TlsStatus};
     let set = Admin::SetTls {
         mode: TlsMode::Require,
         force: false,
@@ -25,7 +25,7 @@ pub(super) fn tls() -> Vec<String> {
         old_servers: vec!["c".to_owned()],
         plain_keys: vec![key],
     };
-    let mut all = lines("master request", &[Admin::TlsStatus, set].map(Request::Admin));
+    let mut all = request_lines(&[Admin::TlsStatus, set].map(Call::Admin));
     all.extend(lines("master response", &[Response::Tls(status)]));
     all
 }

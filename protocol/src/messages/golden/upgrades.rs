@@ -8,7 +8,7 @@ pub(super) fn admins() -> Vec<master::Admin> {
 }
 
 pub(super) fn upgrades() -> Vec<String> {
-    use master::{MasterLevel, Request, Response, UpgradeStatus};
+    use master::{Call, MasterLevel, Response, UpgradeStatus};
     let master = |id, known, silent: Option<&str>| MasterLevel {
         id: MasterId(id),
         known,
@@ -19,14 +19,14 @@ pub(super) fn upgrades() -> Vec<String> {
         newest: 300,
         masters: vec![master(3, Some(300), None), master(4, None, Some("x"))],
     };
-    let requests: Vec<_> = admins().into_iter().map(Request::Admin).collect();
-    let mut all = lines("master request", &requests);
+    let requests: Vec<_> = admins().into_iter().map(Call::Admin).collect();
+    let mut all = request_lines(&requests);
     all.extend(lines("master response", &[Response::UpgradeStatus(status)]));
     all
 }
 
 pub(super) fn programs() -> Vec<String> {
-    use master::{Admin, Program, ProgramReport, Programs, Request, Response, ServerProgram};
+    use master::{Admin, Call, Program, ProgramReport, Programs, Response, ServerProgram};
     let program = Program {
         level: 3,
         version: Some("v".to_owned()),
@@ -47,8 +47,11 @@ pub(super) fn programs() -> Vec<String> {
         incarnation: Incarnation([7; 16]),
         program,
     };
-    let requests = [Request::Program(report), Request::Admin(Admin::Programs)];
-    let mut all = lines("master request", &requests);
+    let requests = [
+        Call::Chunkserver(master::ChunkserverCall::Program(report)),
+        Call::Admin(Admin::Programs),
+    ];
+    let mut all = request_lines(&requests);
     all.extend(lines("master response", &[Response::Programs(programs)]));
     all
 }

@@ -4,7 +4,7 @@ use super::*;
 
 #[rustfmt::skip]
 pub(super) fn write_back() -> Vec<String> {
-    use master::{Defaults, Delegated, Notices, Op, Request, Response, WriteBack};
+    use master::{Defaults, Delegated, Notices, Op, Response, WriteBack};
     let defaults = Defaults { replicas: 3, chunk_bytes: 64 << 20 };
     let responses = [
         Response::Delegated(Box::new(Delegated { path: FsPath::parse("/a").unwrap(), above: vec![Ino::ROOT], defaults })),
@@ -12,7 +12,6 @@ pub(super) fn write_back() -> Vec<String> {
         Response::Notices(Notices { inodes: vec![Ino(4)], is_incomplete: true }),
     ];
     let mut all = lines("op", &[Op::WriteBack(WriteBack::Reserve { version: 7 })]);
-    all.extend(lines("master request", &[Request::Watch { cache_ms: 300 }]));
     all.extend(lines("master response", &responses));
     all
 }

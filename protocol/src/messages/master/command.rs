@@ -348,30 +348,24 @@ pub enum ClientCommand<S: Stage> {
     /// Changes a place that is named from an inode, under a precondition and with attributes. Needs feature level 2.
     /// Answer: see each [`super::EditAction`].
     Edit(Box<super::Edit>),
-    /// Creates files from chunks that the masters have lost, with all steps or none. For operators only. Needs
-    /// [`crate::Feature::Salvage`]. Answer: `Response::Done`.
+    /// Creates files from chunks that the masters have lost, with all steps or none. For operators only. Answer: `Response::Done`.
     Salvage(Vec<super::SalvageStep>),
-    /// Registers, joins or ends a holder of file locks. Needs [`crate::Feature::Locks`]. Answer: see each
-    /// [`super::HolderCommand`].
+    /// Registers, joins or ends a holder of file locks. Answer: see each [`super::HolderCommand`].
     Holder(super::HolderCommand),
-    /// Makes up to [`crate::limits::MUTATIONS_MAX`] changes in their order, all or none. Needs [`crate::Feature::Posix`]. Answer:
-    /// `Response::Mutated`.
+    /// Makes up to [`crate::limits::MUTATIONS_MAX`] changes in their order, all or none. Answer: `Response::Mutated`.
     Mutate(Vec<super::Mutation>),
-    /// Takes or returns a delegation, or stores what a mount has queued. Needs [`crate::Feature::WriteBack`]. Answer: see
-    /// [`super::WriteBack`].
+    /// Takes or returns a delegation, or stores what a mount has queued. Answer: see [`super::WriteBack`].
     WriteBack(super::WriteBack),
-    /// Changes the schedule of a directory, or locks one of its snapshots. Needs [`crate::Feature::Schedules`]. Answer:
-    /// `Response::Done`.
+    /// Changes the schedule of a directory, or locks one of its snapshots. Answer: `Response::Done`.
     KeepSnapshots {
         /// The path of the directory.
         path: FsPath,
         /// The change.
         change: super::SnapshotChange,
     },
-    /// Changes one end of a mirror. Needs [`crate::Feature::Mirrors`]. Answer: `Response::Mirror`.
+    /// Changes one end of a mirror. Answer: `Response::Mirror`.
     Mirror(Box<super::mirrors::MirrorCommand>),
-    /// Reserves quota for an upload whose final length is unknown. Needs [`crate::Feature::UploadChanges`]. Answer:
-    /// `Response::Reserved`.
+    /// Reserves quota for an upload whose final length is unknown. Answer: `Response::Reserved`.
     ReserveQuota {
         /// The inode of the upload.
         upload: Ino,
@@ -380,8 +374,8 @@ pub enum ClientCommand<S: Stage> {
         /// The length that the file is about to reach.
         length: u64,
     },
-    /// Overwrites ranges of an upload's recorded content, or sets its length. The file's CRC is unknown afterwards. Needs
-    /// [`crate::Feature::UploadChanges`]. Answer: `Response::Done`.
+    /// Overwrites ranges of an upload's recorded content, or sets its length. The file's CRC is unknown afterwards. Answer:
+    /// `Response::Done`.
     PatchUpload {
         /// The inode of the upload.
         upload: Ino,

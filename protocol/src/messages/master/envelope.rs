@@ -1,20 +1,22 @@
-//! The envelope: the form that requests and replies have from [`Feature::Envelope`] on **[format]**.
+//! The envelope, in which every request to a master travels **[format]**.
 //!
 //! To let a request, a query, a command or a reply carry something new, add a field to its struct here. The module
-//! `messages::fields` explains how to choose the tag. [`super::compat`] translates the forms of older releases, so that masters and
-//! clients handle only the envelope.
+//! `messages::fields` explains how to choose the tag.
 
-use serde::{Deserialize, Serialize};
+use std::borrow::Borrow;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{
     AddressReport, Admin, AppendBatch, Defaults, DiskReport, FailureReport, Freshness, Heartbeat, InventoryReport,
     LeaseCursor, LeaseEvents, LeaseRequest, LockRequest, ProgramReport, Query, Registration, RevocationReport,
     ScrubReport, SessionCommand, SubscriptionId, TrafficReport,
 };
-use crate::features::Feature;
+use crate::hello::LEVEL_MAX;
 use crate::ids::{Ino, ServerId};
 use crate::messages::fields::tagged_fields;
 use crate::paths::Observation;
+use crate::previous::requests::Request;
 
 tagged_fields! {
     /// The optional fields of any request.
@@ -77,33 +79,44 @@ tagged_fields! {
 }
 
 impl CommandFields {
-    /// Returns the feature level that the cluster must have before these fields are logged; `None` if no field is set.
+    /// Returns the feature level that the cluster must have before these fields are logged; `None` if the previous release knows them.
     #[must_use]
     pub fn level(&self) -> Option<u32> {
-        // All fields are named, so that a new one does not compile without its feature.
-        let Self {
-            no_symlinks,
-            claims,
-            verbatim,
-            umask,
-        } = self;
-        let used = [
-            no_symlinks.then_some(Feature::WithoutSymlinks),
-            claims.then_some(Feature::AtomicCalls),
-            verbatim.then_some(Feature::Permissions),
-            umask.map(|_| Feature::SafeDefaults),
-        ];
-        used.into_iter().flatten().map(Feature::level).max()
+        self.umask.map(|_| LEVEL_MAX)
     }
 }
 
-/// A request to a master.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Envelope {
+/// A request to a master. A sender can lend its call.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Envelope<C = Call> {
     /// What the master is asked to do.
-    pub call: Call,
+    pub call: C,
     /// The optional fields.
     pub fields: RequestFields,
+}
+
+impl<C: Borrow<Call>> Envelope<C> {
+    /// Returns a request without optional fields. Its reply has none either, so it arrives as a plain answer.
+    pub fn new(call: C) -> Self {
+        let fields = RequestFields::default();
+        Self { call, fields }
+    }
+}
+
+/// The number with which every envelope begins.
+const ENVELOPE_TAG: u32 = 21;
+
+impl<C: Borrow<Call>> Serialize for Envelope<C> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let call: &Call = self.call.borrow();
+        (ENVELOPE_TAG, call, &self.fields).serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Envelope {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Request::deserialize(deserializer).map(Self::from)
+    }
 }
 
 /// What a master is asked to do. Append only, and give each new variant a row in [`Call::rules`].
@@ -137,7 +150,7 @@ pub enum Call {
     Chunkserver(ChunkserverCall),
     /// A mount's request about file locks. Answer: see each [`LockRequest`].
     Locks(LockRequest),
-    /// The older form of a [`Self::Poll`] for notices. Answer: `Response::Notices`.
+    /// A [`Self::Poll`] for notices, as 0.4.0 may send it. Answer: `Response::Notices`.
     Watch {
         /// How long the mount keeps an answer, in milliseconds.
         cache_ms: u64,
@@ -185,6 +198,12 @@ impl Call {
             Self::Commands(commands) => commands,
             _ => &[],
         }
+    }
+}
+
+impl From<SessionCommand> for Call {
+    fn from(command: SessionCommand) -> Self {
+        Self::Command(command.into())
     }
 }
 

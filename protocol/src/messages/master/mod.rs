@@ -1,7 +1,6 @@
 //! Messages to masters, from clients, operators and chunkservers, and their answers.
 //!
-//! A request is a [`Call`] in an [`Envelope`], and is answered with a [`Reply`]. On the wire these are the last variants of
-//! [`Request`] and [`Response`]; [`compat`] translates the forms that older releases use.
+//! A request is a [`Call`] in an [`Envelope`], and is answered with a [`Reply`].
 //!
 //! A [`Call::Command`] changes the namespace and goes through the Raft log. It carries a [`crate::RequestId`], and a client
 //! that got no answer sends the same request again. A [`Call::Query`] is linearizable unless it asks for less.
@@ -11,14 +10,12 @@
 mod admin;
 mod call_rules;
 mod command;
-pub mod compat;
 mod envelope;
 mod files;
 mod freshness;
 pub mod mirrors;
 mod mounts;
 mod query;
-mod request;
 mod response;
 mod security;
 mod servers;
@@ -62,6 +59,7 @@ pub use files::edit::{
     AttributeUpdate, ChangeOptions, ChangedRange, Edit, EditAction, Precondition, RangeChanges, SealedChunk,
     SourceRange,
 };
+pub use files::handle::FileHandle;
 pub use files::key_listing::{KeyPage, KeyQuery, ListedKey, ListedVersion, VersionPage};
 pub use files::links::LinkChange;
 pub use files::metadata::{
@@ -70,7 +68,6 @@ pub use files::metadata::{
 pub use files::namespace::{
     ChunkGrant, CopyFiles, Entry, EntryKind, Extent, FileVersion, Located, Page, Seal, UploadOptions,
 };
-pub use files::options::{FileHandle, QueryOptions};
 pub use files::posix::{
     Allocation, DeviceNumber, FileTime, Mutated, Mutation, MutationTimes, PosixStat, SharedRange, SpecialFile,
     without_privileges,
@@ -102,7 +99,6 @@ pub use mounts::locks::{
 pub use mounts::notices::Notices;
 pub use mounts::write_back::{Delegated, QueuedMutation, WriteBack};
 pub use query::Query;
-pub use request::{Request, UserCommand};
 pub use response::{Reply, Response};
 pub use security::audit::{AuditAction, AuditEntry, AuditGap, AuditPage, AuditQuery, AuditRecord};
 pub use security::encryption::{DiskEncryption, EncryptionAnswer, EncryptionCall, EncryptionReport};
@@ -130,21 +126,3 @@ pub use servers::inventory::{BucketPage, BucketRequest, InventoryReport, ServerI
 pub use servers::programs::{Program, ProgramReport, Programs, ServerProgram};
 pub use servers::revocations::{RevocationList, RevocationReport};
 pub use servers::scrub::{ScrubPass, ScrubProgress, ScrubReport, ServerScrub};
-
-crate::features::released_levels! {
-    LEVEL_ACCESS = Access,
-    LEVEL_LOCKS = Locks,
-    LEVEL_POSIX = Posix,
-    LEVEL_ROOTS = Roots,
-    LEVEL_WRITE_BACK = WriteBack,
-}
-
-/// Deprecated name of [`ChunkProblem`].
-#[deprecated(note = "use `ChunkProblem`")]
-pub type ChunkTrouble = ChunkProblem;
-/// Deprecated name of [`UnhealthyChunk`].
-#[deprecated(note = "use `UnhealthyChunk`")]
-pub type TroubledChunk = UnhealthyChunk;
-/// Deprecated name of [`AdminStateChange`].
-#[deprecated(note = "use `AdminStateChange`")]
-pub type ConditionChange = AdminStateChange;

@@ -124,11 +124,10 @@ pub enum Query {
         /// Which keys are listed.
         keys: super::KeyQuery,
     },
-    /// Reads what the key that asks may do. Masters know it from [`crate::Feature::Access`] on. Answer: `Response::Rights`.
+    /// Reads what the key that asks may do. Answer: `Response::Rights`.
     Rights,
     /// Checks that the key that asks has a right on a path, so that a mount can refuse to open a file whose writes would be
-    /// denied. Symlinks are followed. Masters know it from [`crate::Feature::Access`] on. Answer: `Response::Done`, or the
-    /// denial.
+    /// denied. Symlinks are followed. Answer: `Response::Done`, or the denial.
     CheckRight {
         /// The path.
         path: FsPath,
@@ -136,41 +135,39 @@ pub enum Query {
         right: crate::access::Right,
     },
     /// Reads the stripe of an encoded chunk, with tokens for its shards. A chunkserver may ask only about a stripe in which it
-    /// takes part. Masters know it from [`crate::Feature::Erasure`] on. Answer: `Response::Stripe`.
+    /// takes part. Answer: `Response::Stripe`.
     Stripe {
         /// The encoded chunk, or one of its shards.
         chunk: ChunkId,
     },
-    /// Reads how much space erasure coding saves. Masters know it from [`crate::Feature::Erasure`] on. Answer:
-    /// `Response::ErasureSavings`.
+    /// Reads how much space erasure coding saves. Answer: `Response::ErasureSavings`.
     ErasureSavings,
-    /// As [`Self::ServerPlan`], but the leader examines only some thousands of replicas, and estimates the rest. Masters know
-    /// it from [`crate::Feature::LargeFleets`] on. Answer: `Response::ServerEstimate`.
+    /// As [`Self::ServerPlan`], but the leader examines only some thousands of replicas, and estimates the rest. Answer:
+    /// `Response::ServerEstimate`.
     ServerEstimate {
         /// The chunkserver.
         server: ServerId,
     },
-    /// Lists the versions below a directory. Masters know it from [`crate::Feature::Versions`] on. Answer: `Response::Versions`.
+    /// Lists the versions below a directory. Answer: `Response::Versions`.
     Versions {
         /// The directory at which keys begin.
         path: FsPath,
         /// Which keys are listed.
         keys: super::KeyQuery,
     },
-    /// Asks about snapshots and schedules. Masters know it from [`crate::Feature::Schedules`] on. Answer: `Response::AboutSnapshots`.
+    /// Asks about snapshots and schedules. Answer: `Response::AboutSnapshots`.
     AboutSnapshots(super::SnapshotQuery),
-    /// Reads the ends of mirrors, or their changes. Masters know it from [`crate::Feature::Mirrors`] on. Answer: `Response::Mirror`.
+    /// Reads the ends of mirrors, or their changes. Answer: `Response::Mirror`.
     Mirror(Box<super::mirrors::MirrorQuery>),
-    /// Reads by how many bytes the quotas let a file grow. Masters know it from [`crate::Feature::GrowthLeft`] on. Answer:
-    /// `Response::GrowthLeft`.
+    /// Reads by how many bytes the quotas let a file grow. Answer: `Response::GrowthLeft`.
     GrowthLeft {
         /// The file, or the directory of a file that has only one name and is not versioned.
         path: FsPath,
         /// Whether the write replaces existing bytes, which may cause a further old version. If it causes none, no quota limits it.
         overwrites: bool,
     },
-    /// Reads the permissions, the owner and the attributes of the directory that a path had at some time. Masters know it from
-    /// [`crate::Feature::TreeRestores`] on. Answer: `Response::Metadata`, without an inode number or times.
+    /// Reads the permissions, the owner and the attributes of the directory that a path had at some time. Answer:
+    /// `Response::Metadata`, without an inode number or times.
     FormerDirectory {
         /// The path, without symlinks.
         path: FsPath,
@@ -179,9 +176,9 @@ pub enum Query {
         /// The time, in milliseconds since 1970.
         at_ms: i64,
     },
-    /// Lists the paths below a directory from which directories were removed that the trash remembers. Masters know it from
-    /// [`crate::Feature::TreeRestores`] on. Answer: `Response::MetadataPage`. Each entry has the whole path as its name, the time of
-    /// its creation as its modification time, and that of its removal as its change time.
+    /// Lists the paths below a directory from which directories were removed that the trash remembers. Answer:
+    /// `Response::MetadataPage`. Each entry has the whole path as its name, the time of its creation as its modification time, and
+    /// that of its removal as its change time.
     RemovedDirectories {
         /// The directory, without symlinks.
         path: FsPath,
@@ -190,16 +187,16 @@ pub enum Query {
         /// The last path of the previous page.
         after: Option<FsPath>,
     },
-    /// Lists the entries of the trash that were removed from a path or from below it, in the order of their paths. Masters know it
-    /// from [`crate::Feature::TreeRestores`] on. Answer: `Response::Trash`.
+    /// Lists the entries of the trash that were removed from a path or from below it, in the order of their paths. Answer:
+    /// `Response::Trash`.
     TrashBelow {
         /// The path, without symlinks. The key must have the right to read it.
         path: FsPath,
         /// The path and the [`TrashId::removed`](super::TrashId::removed) of the last entry of the previous page.
         after: Option<(FsPath, u64)>,
     },
-    /// Reads the first extents of several files, as [`Self::Locate`] does for each. Masters know it from
-    /// [`crate::Feature::BatchedOpens`] on. Answer: `Response::Answers`, or the error of the first file.
+    /// Reads the first extents of several files, as [`Self::Locate`] does for each. Answer: `Response::Answers`, or the error of
+    /// the first file.
     ///
     /// The answers end before the first file that fails or does not fit. Each names only the chunkservers that no earlier one has named.
     LocateEach {

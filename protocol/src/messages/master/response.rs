@@ -14,22 +14,16 @@ use super::{
 use crate::error::WireError;
 use crate::ids::{Epoch, HolderId, Ino, MasterId, ServerId, StateTime, UploadGeneration};
 use crate::locks::{LockRange, LockScope};
+use crate::messages::{Answer, Retired};
 use crate::path::FsPath;
 
-/// A master's answer to a [`Request`](super::Request).
+/// A master's answer to a [`Call`](super::Call).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Response {
     /// The request was carried out, and there is nothing to return.
     Done,
-    /// A client may begin a session.
-    Session {
-        /// State time, which becomes part of the session id.
-        now: StateTime,
-        /// The cluster's defaults.
-        defaults: Defaults,
-        /// Ids and client addresses of all masters.
-        masters: Vec<(MasterId, String)>,
-    },
+    #[doc(hidden)]
+    Retired1(Retired),
     /// A file, directory or symlink: the one asked for, or as the command left it.
     Entry(Entry),
     /// An upload or chunk pool has begun.
@@ -65,8 +59,8 @@ pub enum Response {
     },
     /// A page of a directory.
     Page(Page),
-    /// The extents of a file and the replicas that hold them.
-    Located(Located),
+    #[doc(hidden)]
+    Retired7(Retired),
     /// The row of a chunk.
     Chunk(ChunkInfo),
     /// The state of the cluster.
@@ -303,7 +297,7 @@ pub enum Response {
     Events(EventPage),
     /// The programs that the servers run.
     Programs(Programs),
-    /// The same as [`Self::Session`], with the lifetime of the session.
+    /// A client may begin a session.
     TimedSession {
         /// The state time for the id of the session.
         now: StateTime,
@@ -386,7 +380,7 @@ pub enum Response {
     Notices(Notices),
     /// How much file data fits.
     Capacity(super::Capacity),
-    /// An answer with optional fields. It is sent only in reply to an [`Envelope`](super::Envelope), and only if a field is set.
+    /// An answer with optional fields. It is sent only if a field is set.
     Envelope(Box<Reply>),
     /// The key that was issued.
     IssuedKey(super::IssuedKey),
@@ -454,9 +448,25 @@ pub struct Reply {
     pub fields: ReplyFields,
 }
 
-impl From<Result<Response, WireError>> for Reply {
-    fn from(answer: Result<Response, WireError>) -> Self {
+impl Reply {
+    /// Returns the answer that carries this reply on the wire.
+    ///
+    /// # Errors
+    /// The reply's own error, if it has no fields.
+    pub fn into_answer(self) -> Answer<Response> {
+        match self.fields == ReplyFields::default() {
+            true => self.answer,
+            false => Ok(Response::Envelope(Box::new(self))),
+        }
+    }
+}
+
+impl From<Answer<Response>> for Reply {
+    fn from(answer: Answer<Response>) -> Self {
         let fields = ReplyFields::default();
-        Self { answer, fields }
+        match answer {
+            Ok(Response::Envelope(reply)) => *reply,
+            answer => Self { answer, fields },
+        }
     }
 }

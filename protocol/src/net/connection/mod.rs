@@ -24,7 +24,7 @@ use super::writer::Outgoing;
 use crate::error::{ErrorCode, WireError};
 use crate::frame::{Frame, Kind};
 use crate::limits::STREAMS_PER_CONNECTION_MAX;
-use crate::messages::{Answer, decode, encode_for};
+use crate::messages::{Answer, decode, encode};
 pub use ends::Peer;
 pub(super) use ends::{Setup, Side};
 use shared::{Shared, Slot};
@@ -102,12 +102,6 @@ impl Connection {
         self.0.gauge.is_broken()
     }
 
-    /// Encodes `message` so that the peer's release can decode its error codes.
-    #[must_use]
-    pub fn encode<M: Serialize + ?Sized>(&self, message: &M) -> Vec<u8> {
-        encode_for(self.0.peer.introduction.level, message)
-    }
-
     /// Returns whether both are clones of one connection.
     #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
@@ -166,7 +160,7 @@ impl Connection {
         Q: Serialize + ?Sized,
         A: DeserializeOwned,
     {
-        let frame = self.call_raw(kind, self.encode(request), payload, deadline).await?;
+        let frame = self.call_raw(kind, encode(request), payload, deadline).await?;
         let answer: Answer<A> = decode(&frame.message).map_err(|error| {
             self.close();
             WireError::new(
@@ -271,7 +265,7 @@ impl Connection {
         self.send(Outgoing::Frame {
             kind,
             stream,
-            message: self.encode(message),
+            message: encode(message),
             payload,
         })
         .await
@@ -383,11 +377,8 @@ impl Connection {
         &self.0.stopwatches
     }
 
-    /// Reads the stopwatches of the other end. Returns `None` if the peer runs an older release, or does not answer within `deadline`.
+    /// Reads the stopwatches of the other end. Returns `None` if the peer does not answer within `deadline`.
     pub async fn peer_times(&self, deadline: Duration) -> Option<Times> {
-        if self.peer().introduction.level < crate::Feature::Shares.level() {
-            return None;
-        }
         let answer = self
             .call_raw(Kind::TimesRequest, Vec::new(), Bytes::new(), deadline)
             .await;

@@ -7,7 +7,6 @@ use super::ends::{Setup, Side};
 use super::shared::{Shared, notice};
 use crate::frame::Kind;
 use crate::messages::encode;
-use crate::net::tls::Verdict;
 use crate::tls::TlsSetting;
 
 /// How long a retired plain connection may complete its work. No request to a master takes longer.
@@ -15,7 +14,7 @@ const RETIREMENT: Duration = Duration::from_secs(30);
 
 /// Returns the task that keeps a connection in line with the TLS mode. It does not keep the connection open.
 pub(super) fn follow_policy(shared: &Arc<Shared>, setup: Setup) -> impl Future<Output = ()> + use<> {
-    let (is_encrypted, level) = (shared.peer.is_encrypted, shared.peer.introduction.level);
+    let is_encrypted = shared.peer.is_encrypted;
     let (queue, closed, retired) = (shared.queue.downgrade(), shared.closed.clone(), shared.retired.clone());
     let announces = setup.is_master && is_encrypted;
     let mut changes = setup.policy.subscribe();
@@ -32,15 +31,14 @@ pub(super) fn follow_policy(shared: &Arc<Shared>, setup: Setup) -> impl Future<O
             }
         };
         loop {
-            match (setup.side, is_encrypted, known.verdict(level)) {
-                (Side::Dialer, false, _) if known.dials_tls() => {
+            match (setup.side, is_encrypted) {
+                (Side::Dialer, false) if known.dials_tls() => {
                     // The acceptor may not know the mode, or may not be who it was when the connection was opened.
                     retired.cancel();
                     tokio::time::sleep(RETIREMENT).await;
                     return closed.cancel();
                 }
-                (Side::Acceptor, false, Verdict::Refuse) => return closed.cancel(),
-                (Side::Acceptor, false, Verdict::Encrypt) => {
+                (Side::Acceptor, false) if known.demands_tls() => {
                     // The time runs even if the peer does not read.
                     let asked = async {
                         send(notice(Kind::Retire, Vec::new())).await;

@@ -16,7 +16,6 @@ mod session;
 
 pub use config::{own_client_config, own_server_config};
 pub use policy::TlsPolicy;
-pub(super) use policy::Verdict;
 pub(super) use reader::ReadHalf;
 pub(super) use session::{BATCH_BYTES, FIRST_BYTE, Session};
 

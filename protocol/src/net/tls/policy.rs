@@ -2,7 +2,6 @@
 
 use tokio::sync::watch;
 
-use crate::Feature;
 use crate::tls::{TlsMode, TlsSetting};
 
 /// The TLS mode as one process knows it. Clones share it, and so do all connections that are made with them.
@@ -21,28 +20,15 @@ pub(in crate::net) struct Knowledge {
     is_cautious: bool,
 }
 
-/// What a server does with a peer that is connected without TLS.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::net) enum Verdict {
-    Serve,
-    Encrypt,
-    Refuse,
-}
-
 impl Knowledge {
     /// Returns whether this process begins its connections with TLS. It never falls back from that.
     pub(in crate::net) fn dials_tls(self) -> bool {
         self.insists || self.setting.mode != TlsMode::Off
     }
 
-    /// Returns what to do with a plain peer that supports the feature level `level`.
-    pub(in crate::net) fn verdict(self, level: u32) -> Verdict {
-        match (self.setting.mode, level >= Feature::Tls.level()) {
-            (TlsMode::Off, true) if self.is_cautious => Verdict::Encrypt,
-            (TlsMode::Off, _) | (TlsMode::Prefer, false) => Verdict::Serve,
-            (TlsMode::Prefer | TlsMode::Require, true) => Verdict::Encrypt,
-            (TlsMode::Require, false) => Verdict::Refuse,
-        }
+    /// Returns whether this server asks a plain peer to connect again with TLS.
+    pub(in crate::net) fn demands_tls(self) -> bool {
+        self.is_cautious || self.setting.mode != TlsMode::Off
     }
 }
 

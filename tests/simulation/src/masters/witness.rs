@@ -11,7 +11,7 @@ use gabion_client::{ErrorCode, FsPath, Identity, Role, WireError};
 use gabion_protocol::frame::Kind;
 use gabion_protocol::hello::Target;
 use gabion_protocol::ids::Incarnation;
-use gabion_protocol::messages::master::{Freshness, Query, Request, Response};
+use gabion_protocol::messages::master::{Call, Envelope, Freshness, Query, Response};
 use gabion_protocol::net::{self, Connection, Dialer, TlsPolicy};
 use gabion_simulated_kernel::Host;
 use tokio::sync::watch;
@@ -119,10 +119,8 @@ pub(crate) async fn dial_as(role: Role, master: Host) -> Result<Connection, Wire
 
 /// Sends a linearizable query for `path`.
 pub(crate) async fn stat(connection: &Connection, path: &FsPath) -> Result<Response, WireError> {
-    let request = Request::Query {
-        query: Query::Stat { path: path.clone() },
-        freshness: Freshness::Linearizable,
-    };
+    let request = Call::query(Query::Stat { path: path.clone() }, Freshness::Linearizable);
+    let request = Envelope::new(request);
     let call = connection.call(Kind::MasterRequest, &request, Bytes::new(), Duration::from_secs(30));
     Ok(call.await?.0)
 }

@@ -8,7 +8,7 @@ use gabion_protocol::hello::{Hello, Target};
 use gabion_protocol::ids::{ChunkId, Generation, Incarnation, Ino, RequestId, SessionId, StateTime, UploadGeneration};
 use gabion_protocol::keys::{Identity, Role, RootKey, unwrap_connection_key};
 use gabion_protocol::messages::master::{
-    AppendBatch, AppendCommand, Request, Response, Seal, SharedChunk, SignedAppend,
+    AppendBatch, AppendCommand, Call, ChunkserverCall, Response, Seal, SharedChunk, SignedAppend,
 };
 use gabion_protocol::net::{Acceptor, Connection, Dialer, accept, dial};
 use gabion_protocol::{ErrorCode, WireError};
@@ -61,7 +61,7 @@ fn old_ways_to_master(cluster: &Cluster, master: &str) -> Vec<(String, Dialer)> 
 fn old_way_to_chunkserver(cluster: &Cluster, chunkserver: &str) -> (String, Dialer) {
     let way = old_ways_to_master(cluster, &cluster.wait_leader()).remove(0);
     let server = cluster.number_of(chunkserver);
-    let answer = cluster.call(&connect(cluster, &way).unwrap(), &Request::Access { server }, DEADLINE);
+    let answer = cluster.call(&connect(cluster, &way).unwrap(), &Call::Access { server }, DEADLINE);
     let Ok(Response::Access(access)) = answer else {
         panic!("no ticket: {answer:?}");
     };
@@ -116,7 +116,7 @@ fn is_signature_accepted(cluster: &Cluster, file: &str) -> bool {
         },
     };
     let records = vec![SignedAppend::sign(command, &writer.key)];
-    let request = Request::Append(Box::new(AppendBatch { chunk, records }));
+    let request = Call::Chunkserver(ChunkserverCall::Append(Box::new(AppendBatch { chunk, records })));
     until("the leader checks the record", DEADLINE, || {
         let address = cluster.node(&cluster.leader()?).address.clone();
         let carrier = connect(cluster, &(address, dialer(cluster, NEW, Role::Chunkserver, "c9"))).ok()?;

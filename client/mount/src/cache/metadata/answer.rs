@@ -106,8 +106,7 @@ impl Answer {
         let follows_queries = self.asked < Some(sent) || is_older(self.metadata.generation, metadata.generation);
         let is_latest = follows_queries && self.changed < Some(sent) && self.noticed < sent;
         self.change(now);
-        // Below feature level 3, the answer to a command lacks the fields that `stat` needs.
-        self.replace(metadata, sent, is_latest && metadata.posix().is_some(), now);
+        self.replace(metadata, sent, is_latest, now);
     }
 
     /// Stores the answer to a request that was sent at `asked`, unless it was delayed. Returns whether it was stored.
@@ -145,13 +144,6 @@ impl Answer {
         let entry = &mut Arc::make_mut(&mut self.metadata).entry;
         // The number of chunks is unknown.
         (entry.length, entry.children) = (entry.length.max(end), u64::MAX);
-    }
-
-    /// Records that this mount has added an entry to the directory, at `time_ms` by the masters' clock. The answer stays valid.
-    pub(crate) fn add_entry(&mut self, time_ms: i64, now: Instant) {
-        self.changed = Some(now);
-        let metadata = Arc::make_mut(&mut self.metadata);
-        (metadata.entry.modified_ms, metadata.changed_ms) = (time_ms, time_ms);
     }
 
     /// Records that another client may have changed the node.

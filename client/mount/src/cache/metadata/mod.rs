@@ -222,14 +222,6 @@ impl Cache {
             .record_change(node, |answer, now| answer.append(end, now));
     }
 
-    /// Records that this mount has added an entry to `directory`, at `time_ms` by the masters' clock. This is for clusters below
-    /// feature level 3, which do not return the directory.
-    pub(crate) fn added_entry(&self, directory: Node, time_ms: i64) {
-        self.state
-            .lock()
-            .record_change(directory, |answer, now| answer.add_entry(time_ms, now));
-    }
-
     /// Records that the kernel gets `found` for a lookup of `name` in `directory`.
     pub(crate) fn looked_up(&self, directory: Node, name: &str, found: &Stat) {
         self.state.lock().get_or_add(found.node, &found.metadata).lookup = Some(Lookup {

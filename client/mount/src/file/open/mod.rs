@@ -460,7 +460,7 @@ impl OpenFile {
                 let is_current = self.context.cache.is_valid(state.view.answer().asked());
                 let can_wait = (update.mode.is_none() && update.changes.is_empty())
                     || (history.is_young(self.node) && is_current && update.changes_only_times_of(state.view.known()));
-                state.view.set_attributes(update, self.context.clock.now());
+                state.view.set_attributes(update, crate::posix::times::now());
                 batch.update(update.clone(), author);
                 if can_wait {
                     return Ok(true);

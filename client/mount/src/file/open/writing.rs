@@ -127,7 +127,7 @@ impl OpenFile {
                     if !fits {
                         self.send(state);
                     }
-                    let now = self.context.clock.now();
+                    let now = crate::posix::times::now();
                     state.view.edit(&edit, now);
                     state.is_written |= !matches!(edit, Edit::Truncate(_));
                     self.context.history.set_seen_times(self.node, None);
@@ -137,7 +137,7 @@ impl OpenFile {
                     batch.may_end_in_mid_write = options.cached_at.is_some_and(ends_page);
                     batch.add(edit, author, now, memory);
                     // Another client may have set the bits since this mount last saw the mode.
-                    if options.drops_privileges && self.context.has_atomic_calls() {
+                    if options.drops_privileges {
                         batch.update(Update::dropping_privileges(), author);
                     }
                     batch.is_acknowledged |= !is_durable;

@@ -66,9 +66,9 @@ impl AsyncFilesystem for Requests {
         handle: Option<FileHandle>,
         drops_privileges: bool,
     ) -> Result<AttrResponse> {
-        let (context, now) = (&self.fs.context, self.fs.context.clock.now());
+        let (context, now) = (&self.fs.context, crate::posix::times::now());
         let storable = |time| match time {
-            TimeOrNow::SpecificTime(time) => context.clock.storable(time),
+            TimeOrNow::SpecificTime(time) => crate::posix::times::to_file_time(time),
             TimeOrNow::Now => now,
         };
         let owner = match set.uid.or(set.gid) {
@@ -87,7 +87,7 @@ impl AsyncFilesystem for Requests {
             mode,
             changes: owner.into_iter().collect(),
             modified: set.mtime.map(storable),
-            accessed: set.atime.filter(|_| context.has_posix()).map(storable),
+            accessed: set.atime.map(storable),
         };
         let (file, caller) = ((Node(node.0), handle.map(|handle| handle.0)), caller(request));
         let setting = self.fs.set_attributes(file, set.size, update, drops_privileges, caller);

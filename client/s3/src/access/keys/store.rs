@@ -18,7 +18,6 @@ use gabion_client::{
     At, AttributeChange, AttributeFilter, ChangeOptions, Client, CreateOptions, DirOptions, Error, ErrorCode, FsPath,
     Ino, Metadata, Precondition, WireError, objects,
 };
-use gabion_protocol::Feature;
 use gabion_protocol::access::S3_SECRET_ATTRIBUTE;
 use gabion_protocol::access::s3::KEYS_DIRECTORY;
 use gabion_protocol::messages::master::{Computed, EditAction};
@@ -99,7 +98,6 @@ impl KeyStore {
 
     /// Stores `key`, unless the very same key exists. It replaces a void file. Fails with `Exists` if another key has its name.
     pub(crate) async fn add(&self, key: &AccessKey) -> Result<(), Error> {
-        self.check_level(key).await?;
         let (names, path) = (self.names(), self.directory.join(&key.name)?);
         if let Some(found) = self
             .all()
@@ -147,7 +145,6 @@ impl KeyStore {
     /// Stores `changed` in the place of `key`, which has been read from here. It keeps its number, and thus what bucket policies grant
     /// it. Fails with `Conflict` if `key` has changed since, or belongs to the other site of a mirror.
     pub(crate) async fn replace(&self, key: &AccessKey, changed: &AccessKey) -> Result<(), Error> {
-        self.check_level(changed).await?;
         let path = self.directory.join(&key.name)?;
         let found = store::optional(self.names().stat(&path, filter()).await)?;
         let is_current =
@@ -161,21 +158,6 @@ impl KeyStore {
         };
         let change = store::change(None, changes(changed, directory.has_revision())).if_unchanged(&file);
         self.names().update(&path, change).await.map(drop)
-    }
-
-    /// Fails with `WrongVersion` if older gateways would refuse `key`, and the cluster may still have some.
-    async fn check_level(&self, key: &AccessKey) -> Result<(), Error> {
-        if key.policy.is_none() && key.expires_ms.is_none() {
-            return Ok(());
-        }
-        self.client.open_session().await?;
-        let level = Feature::KeyPolicies.level();
-        if self.client.is_known_at_level(level) {
-            return Ok(());
-        }
-        let message = format!("an access key with a policy or an expiry date requires feature level {level}");
-        let error = WireError::new(ErrorCode::WrongVersion, message);
-        Err(error.help("finish the upgrade of the cluster first").into())
     }
 
     /// Deletes the key `name` permanently. Fails with `NotFound` if there is none.

@@ -4,13 +4,13 @@ use futures_util::future::BoxFuture;
 use gabion_protocol::messages::master::{ChangeOptions, Entry, Metadata, Op, Response};
 
 use super::FileWriter;
+#[cfg(doc)]
+use crate::CreateOptions;
 use crate::Error;
 use crate::base::error::Context as _;
 use crate::data::edit::{self, publishing};
 use crate::data::write::packet::Packet;
 use crate::data::write::{chunk, chunk_pool};
-#[cfg(doc)]
-use crate::{CreateOptions, ErrorCode};
 
 impl FileWriter {
     /// Stores what is left, makes the file appear, and returns its entry. After success every byte is on the disks of
@@ -27,7 +27,7 @@ impl FileWriter {
     /// a file, the writer must have been created with [`CreateOptions::replace`].
     ///
     /// # Errors
-    /// As [`Self::finish`] and [`crate::Client::require_change_options`]; [`ErrorCode::PreconditionFailed`].
+    /// As [`Self::finish`]; [`ErrorCode::PreconditionFailed`].
     pub async fn finish_with(self, options: ChangeOptions) -> Result<Metadata, Error> {
         Ok(edit::metadata(self.publish(Some(&options)).await?)?)
     }

@@ -13,7 +13,10 @@ const NEW: Release = Release {
 };
 /// A release with a lower feature level, and one with the same level.
 const OLD: [Release; 2] = [
-    Release::UNREPORTED,
+    Release {
+        level: 2,
+        version: [0, 1, 0],
+    },
     Release {
         level: 3,
         version: [0, 2, 9],

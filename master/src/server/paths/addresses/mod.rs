@@ -19,7 +19,7 @@ use gabion_protocol::hello::{PeerInfo, Target};
 use gabion_protocol::ids::{MasterId, ServerId, Timeline};
 use gabion_protocol::keys::Role;
 use gabion_protocol::limits::NAME_BYTES_MAX;
-use gabion_protocol::messages::master::{AddressReport, Freshness, Health, Query, Request, Response, Status};
+use gabion_protocol::messages::master::{AddressReport, Call, Envelope, Freshness, Health, Query, Response, Status};
 use gabion_protocol::net::Dialer;
 use gabion_protocol::paths::Fault;
 use gabion_protocol::process::monotonic;
@@ -248,10 +248,7 @@ async fn probe_server(master: &Master, rows: &HeartbeatRows, id: ServerId, row: 
 
 /// Returns the status of the master at `address`; `None` if none with this cluster's key answers there.
 async fn status_at(master: &Master, address: &str) -> Option<Status> {
-    let request = Request::Query {
-        query: Query::Status,
-        freshness: Freshness::Stale,
-    };
+    let request = Call::query(Query::Status, Freshness::Stale);
     match ask_master_at(master, address, &request).await? {
         Response::Status(status) => Some(*status),
         _ => None,
@@ -259,11 +256,11 @@ async fn status_at(master: &Master, address: &str) -> Option<Status> {
 }
 
 /// Sends `request` to the client port of the master at `address`, and returns its response if it gives one.
-pub(in crate::server) async fn ask_master_at(master: &Master, address: &str, request: &Request) -> Option<Response> {
+pub(in crate::server) async fn ask_master_at(master: &Master, address: &str, request: &Call) -> Option<Response> {
     let dialers = client_dialers(master, Role::Master, None);
     let (connection, _) = dial_any(address, &dialers, TIMEOUT).await.ok()?;
     let answer = connection
-        .call(Kind::MasterRequest, request, Bytes::new(), TIMEOUT)
+        .call(Kind::MasterRequest, &Envelope::new(request), Bytes::new(), TIMEOUT)
         .await;
     connection.close();
     answer.ok().map(|(response, _)| response)

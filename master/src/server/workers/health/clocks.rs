@@ -4,7 +4,7 @@ use futures_util::future::join_all;
 use gabion_protocol::error::WireError;
 use gabion_protocol::keys::Role;
 use gabion_protocol::limits::CLOCK_REPORT_PERIOD;
-use gabion_protocol::messages::master::{Call, Envelope, Request, RequestFields, Response};
+use gabion_protocol::messages::master::{Call, Response};
 use gabion_protocol::net::Peer;
 use gabion_protocol::process::{monotonic, wall_ms};
 use gabion_raft::root_keys::is_probe;
@@ -23,8 +23,7 @@ impl Worker for ClockProbes {
     async fn round(&mut self, master: &Master, _: &mut Round) -> Result<(), WireError> {
         let mut others = master.members();
         others.retain(|(id, _)| *id != master.id && master.settings().health.probe_addresses);
-        let (call, fields) = (Call::Clock { wall_ms: wall_ms() }, RequestFields::default());
-        let request = Request::Envelope(Envelope { call, fields });
+        let request = Call::Clock { wall_ms: wall_ms() };
         let answers = join_all(
             others
                 .iter()

@@ -9,8 +9,8 @@ use gabion_protocol::inventory::{BUCKETS, Bucket};
 use gabion_protocol::keys::connection_key;
 use gabion_protocol::limits::INVENTORY_DIGESTS;
 use gabion_protocol::messages::master::{
-    AddressReport, BucketPage, DiskReport, Heartbeat, InventoryReport, Program, ProgramReport, Registration, Request,
-    Response, RevocationList, RevocationReport, ScrubProgress, ScrubReport, TrafficReport,
+    AddressReport, BucketPage, Call, ChunkserverCall, DiskReport, Heartbeat, InventoryReport, Program, ProgramReport,
+    Registration, Response, RevocationList, RevocationReport, ScrubProgress, ScrubReport, TrafficReport,
 };
 use gabion_protocol::net::{self, Acceptor, Connection};
 use gabion_protocol::{ErrorCode, Incarnation, ServerId, WireError};
@@ -105,13 +105,13 @@ async fn answer_probes(server: &Server, listener: TcpListener) {
 /// Returns the number and the incarnation of `server`.
 async fn register(simulator: &Simulator, server: &Arc<Server>) -> (ServerId, Incarnation) {
     let description = server.state.lock().description;
-    let request = Request::Register(Registration {
+    let request = Call::Chunkserver(ChunkserverCall::Register(Registration {
         server: description.id,
         incarnation: description.incarnation,
         boot: if description.id.is_some() { 2 } else { 1 },
         address: server.address.clone(),
         rack: server.rack.clone(),
-    });
+    }));
     let mut caller = Caller::new(server.dialer.clone(), Arc::clone(&simulator.masters), 0);
     loop {
         if let Ok(Response::Registered { server: id }) = caller.ask(&request).await {
@@ -223,7 +223,13 @@ impl Session<'_> {
             }
         };
         let reported = heartbeat.done.clone();
-        let (epoch, orders) = match ask_once(connection, &Request::Beat(heartbeat), TIMEOUT).await? {
+        let (epoch, orders) = match ask_once(
+            connection,
+            &Call::Chunkserver(ChunkserverCall::Beat(heartbeat)),
+            TIMEOUT,
+        )
+        .await?
+        {
             Response::HeartbeatReply { epoch: None, .. } => return Ok(false),
             Response::HeartbeatReply {
                 epoch: Some(epoch),
@@ -259,11 +265,11 @@ impl Session<'_> {
     /// Describes the program, and then sends the reports that are due after each heartbeat that a leader has answered.
     async fn send_reports(self, connection: &Connection, led: &Notify) {
         let (server, incarnation) = (self.id, self.incarnation);
-        let program = Request::Program(ProgramReport {
+        let program = Call::Chunkserver(ChunkserverCall::Program(ProgramReport {
             server,
             incarnation,
             program: Program::own(Duration::ZERO),
-        });
+        }));
         while ask_once(connection, &program, TIMEOUT).await.is_err() {
             sleep(HEARTBEAT).await;
         }
@@ -290,7 +296,7 @@ impl Session<'_> {
 
     /// Returns the reports that are due besides the inventory. `sent` says when each of [`REPORTS`] was last sent, and `written`
     /// what the last report of traffic said.
-    fn reports_due(self, sent: &mut [Option<Instant>; 4], written: &mut Option<u64>) -> Vec<Request> {
+    fn reports_due(self, sent: &mut [Option<Instant>; 4], written: &mut Option<u64>) -> Vec<Call> {
         let (server, incarnation, state) = (self.id, self.incarnation, self.server.state.lock());
         let periods = if self.is_slow() { SLOW_REPORTS } else { REPORTS };
         let [scrub, addresses, disks, revocations] = [0, 1, 2, 3].map(|report| {
@@ -324,11 +330,18 @@ impl Session<'_> {
             written_bytes: state.written_bytes,
         });
         let reports = [
-            scrub.map(Request::ScrubReport),
-            addresses.map(Box::new).map(Request::Addresses),
-            disks.map(Box::new).map(Request::Disks),
-            traffic.map(Request::Traffic),
-            revocations.then(|| Request::Revocations(RevocationReport::Check(RevocationList::default().mac))),
+            scrub.map(ChunkserverCall::ScrubReport).map(Call::Chunkserver),
+            addresses
+                .map(Box::new)
+                .map(ChunkserverCall::Addresses)
+                .map(Call::Chunkserver),
+            disks.map(Box::new).map(ChunkserverCall::Disks).map(Call::Chunkserver),
+            traffic.map(ChunkserverCall::Traffic).map(Call::Chunkserver),
+            revocations.then(|| {
+                Call::Chunkserver(ChunkserverCall::Revocations(RevocationReport::Check(
+                    RevocationList::default().mac,
+                )))
+            }),
         ];
         reports.into_iter().flatten().collect()
     }
@@ -364,13 +377,13 @@ impl Session<'_> {
     }
 
     /// Returns the report with `count` digests from the bucket `first` on.
-    fn inventory(self, first: u16, count: u16, listed: Option<BucketPage>) -> Request {
+    fn inventory(self, first: u16, count: u16, listed: Option<BucketPage>) -> Call {
         let state = self.server.state.lock();
         let digest = |bucket: Bucket| {
             let is_wrong = state.misreports_after.is_some() && bucket.number() == MISREPORTED;
             (state.replicas.digests.of(bucket) ^ u64::from(is_wrong)).to_be_bytes()
         };
-        Request::Inventory(Box::new(InventoryReport {
+        Call::Chunkserver(ChunkserverCall::Inventory(Box::new(InventoryReport {
             server: self.id,
             incarnation: self.incarnation,
             replicas: state.replicas.count,
@@ -381,6 +394,6 @@ impl Session<'_> {
             first,
             digests: (first..first + count).filter_map(Bucket::new).map(digest).collect(),
             listed,
-        }))
+        })))
     }
 }

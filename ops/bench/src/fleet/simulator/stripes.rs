@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use gabion_protocol::messages::master::{Freshness, Query, Request, Response, StripeInfo};
+use gabion_protocol::messages::master::{Call, Freshness, Query, Response, StripeInfo};
 use gabion_protocol::net::Connection;
 use gabion_protocol::{ChunkId, WireError};
 use parking_lot::Mutex;
@@ -53,7 +53,7 @@ impl Stripes {
 /// Asks a master for the stripe of `chunk`.
 async fn stripe_of(connection: &Connection, chunk: ChunkId) -> Result<Answer, WireError> {
     let (query, freshness) = (Query::Stripe { chunk }, Freshness::Stale);
-    match ask_once(connection, &Request::Query { query, freshness }, TIMEOUT).await? {
+    match ask_once(connection, &Call::query(query, freshness), TIMEOUT).await? {
         Response::Stripe(stripe) => Ok(stripe),
         other => Err(unexpected(&other)),
     }

@@ -1,7 +1,7 @@
 //! Changes of files after their upload.
 
 use crate::messages::golden::*;
-use master::{Change, FileChange, Op, Request, Response, SpliceAt};
+use master::{Call, Change, FileChange, Op, Response, SpliceAt};
 
 pub(crate) fn change_ops() -> Vec<Op> {
     let seal = || master::Seal {
@@ -36,15 +36,17 @@ pub(crate) fn change_ops() -> Vec<Op> {
     changes.into_iter().map(op).collect()
 }
 
-pub(crate) fn change_requests() -> Vec<Request> {
+pub(crate) fn change_requests() -> Vec<Call> {
     let request = RequestId {
         session: session(),
         sequence: 1,
     };
-    let command = |op| Request::Command {
-        request,
-        answered_below: 1,
-        op,
+    let command = |op| {
+        Call::from(master::SessionCommand {
+            request,
+            answered_below: 1,
+            op,
+        })
     };
     change_ops().into_iter().map(command).collect()
 }

@@ -1,14 +1,9 @@
-//! Queries with options.
+//! Located files.
 
 use crate::messages::golden::*;
 
 pub(crate) fn options() -> Vec<String> {
-    use master::{FileHandle, Freshness, Located, Query, QueryOptions, Request, Response};
-    let request = |base| Request::QueryWithOptions {
-        query: Query::Stat { path: path() },
-        freshness: Freshness::Stale,
-        options: QueryOptions { base },
-    };
+    use master::{FileHandle, Located, Response};
     let located = Located {
         entry: entry(),
         extents: vec![],
@@ -19,7 +14,5 @@ pub(crate) fn options() -> Vec<String> {
         base: Ino(300),
         path: path(),
     };
-    let mut all = lines("master request", &[request(None), request(Some(Ino(300)))]);
-    all.extend(lines("master response", &[Response::LocatedFile { located, handle }]));
-    all
+    lines("master response", &[Response::LocatedFile { located, handle }])
 }

@@ -52,7 +52,9 @@ pub(crate) fn records() -> Vec<String> {
     let response = data::Response::Appended { chunk: chunk(), place };
     [
         lines("op", &[master::Op::ChangeFile(change)]),
-        lines("master request", &[master::Request::Append(Box::new(carried))]),
+        request_lines(&[master::Call::Chunkserver(master::ChunkserverCall::Append(Box::new(
+            carried,
+        )))]),
         lines(
             "master response",
             &[master::Response::Records(vec![Ok(place), Err(refused)])],

@@ -104,17 +104,14 @@ pub enum Admin {
         /// Milliseconds of state time, at most [`crate::limits::MUTE_MS_MAX`]; 0 ends the mute.
         for_ms: u64,
     },
-    /// Reads which programs the servers run. Any master answers, from [`crate::Feature::Programs`] on. Answer:
-    /// `Response::Programs`.
+    /// Reads which programs the servers run. Any master answers. Answer: `Response::Programs`.
     Programs,
-    /// Reads which of these chunks the masters have lost, from [`crate::Feature::Salvage`] on. Answer:
-    /// `Response::ChunkLookups`.
+    /// Reads which of these chunks the masters have lost. Answer: `Response::ChunkLookups`.
     LookUpChunks {
         /// At most [`crate::limits::BATCH_ROWS_MAX`] chunks, each with the file that its replicas were written for.
         chunks: Vec<(ChunkId, Ino)>,
     },
-    /// Reads the path and a page of the extents of an inode, from [`crate::Feature::Salvage`] on. Answer:
-    /// `Response::KnownInode`.
+    /// Reads the path and a page of the extents of an inode. Answer: `Response::KnownInode`.
     LookUpInode {
         /// The inode.
         ino: Ino,
@@ -125,13 +122,12 @@ pub enum Admin {
     Backup(BackupRequest),
     /// A request about the last restore. Each says what it is answered with.
     Restore(RestoreRequest),
-    /// Reads settings. Masters know it from [`crate::Feature::Settings`] on. Answer: `Response::Settings`.
+    /// Reads settings. Answer: `Response::Settings`.
     Settings {
         /// The setting to read; all of them if `None`.
         key: Option<String>,
     },
-    /// Changes a setting for the whole cluster. It needs [`crate::Feature::Settings`]. Answer:
-    /// `Response::SettingChange`.
+    /// Changes a setting for the whole cluster. Answer: `Response::SettingChange`.
     ChangeSetting {
         /// The setting.
         key: String,
@@ -144,9 +140,9 @@ pub enum Admin {
     Keys(crate::messages::master::KeyRequest),
     /// Reads a page of the audit trail. Answer: `Response::Audit`.
     Audit(crate::messages::master::AuditQuery),
-    /// Reads the TLS mode. Masters know it from [`crate::Feature::Tls`] on. Answer: `Response::Tls`.
+    /// Reads the TLS mode. Answer: `Response::Tls`.
     TlsStatus,
-    /// Changes the TLS mode. It needs [`crate::Feature::Tls`]. Answer: `Response::Tls`, from before the change.
+    /// Changes the TLS mode. Answer: `Response::Tls`, from before the change.
     SetTls {
         /// The new mode.
         mode: crate::tls::TlsMode,
@@ -159,22 +155,20 @@ pub enum Admin {
     Roots(crate::messages::master::RootRequest),
     /// A request about the holders of file locks. Answer: `Response::Holders`.
     Holders(crate::messages::master::HolderRequest),
-    /// A request about erasure coding. It needs [`crate::Feature::Erasure`]. Answer: `Response::Erasure`.
+    /// A request about erasure coding. Answer: `Response::Erasure`.
     Erasure(crate::messages::master::ErasureRequest),
-    /// Reads a page of what [`Self::DiskStatus`] reads. Masters know it from [`crate::Feature::LargeFleets`] on.
-    /// Answer: `Response::DiskPage`.
+    /// Reads a page of what [`Self::DiskStatus`] reads. Answer: `Response::DiskPage`.
     DiskPage {
         /// The chunkserver after which the page begins; `None` for the first page.
         after: Option<ServerId>,
     },
-    /// Asks for the nonce that one change then carries. Masters know it from [`crate::Feature::Envelope`] on. Answer:
-    /// `Response::Nonce`.
+    /// Asks for the nonce that one change then carries. Answer: `Response::Nonce`.
     Nonce,
-    /// A request about storage policies. It needs [`crate::Feature::StorageClasses`]. Answer: `Response::Storage`.
+    /// A request about storage policies. Answer: `Response::Storage`.
     Storage(crate::messages::master::StorageRequest),
     /// A request about the load of the leader. Answer: `Response::Shares`.
     Shares(crate::messages::master::ShareRequest),
-    /// A question about the use of space. It needs [`crate::Feature::SpaceAccounting`]. Answer: `Response::Space`.
+    /// A question about the use of space. Answer: `Response::Space`.
     Space(crate::messages::master::SpaceRequest),
 }
 

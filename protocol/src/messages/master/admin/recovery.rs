@@ -1,5 +1,4 @@
-//! Backups of the masters' state, and the work that follows a restore. Masters know these requests from
-//! [`crate::Feature::Recovery`] on.
+//! Backups of the masters' state, and the work that follows a restore.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

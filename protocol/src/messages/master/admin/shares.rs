@@ -1,4 +1,4 @@
-//! How keys use the leader **[format]**. Masters know these messages from [`crate::Feature::Shares`] on.
+//! How keys use the leader **[format]**.
 
 use std::fmt;
 use std::num::NonZeroU32;

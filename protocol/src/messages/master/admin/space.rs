@@ -1,4 +1,4 @@
-//! Operators' questions about the use of space. They need [`crate::Feature::SpaceAccounting`].
+//! Operators' questions about the use of space.
 
 use std::collections::BTreeMap;
 

@@ -76,22 +76,20 @@ pub enum AttributeChange {
     /// Changes the versioning of a directory, or the lock of a version.
     Versions(VersionChange),
     /// In a rename, gives the file the permissions that it would get if it were created at its new path. This applies before all
-    /// other changes, and needs [`crate::Feature::Permissions`].
+    /// other changes.
     Inherit {
         /// The encoded [`crate::permissions::NewMode`].
         mode: u32,
     },
     /// Describes the version or delete marker that the edit creates as a copy of one in another store. It gets no default retention,
-    /// and may get one that has ended. This needs [`crate::Feature::ImportedVersions`], a directory whose versioning is enabled, and
-    /// the `manage` right there.
+    /// and may get one that has ended. This needs a directory whose versioning is enabled, and the `manage` right there.
     Imported {
         /// When the original was created, in milliseconds since 1970.
         created_ms: i64,
         /// Whether it is the null version. The path must not have one yet.
         is_null: bool,
     },
-    /// If the edit creates a directory, makes that [`super::metadata::DirectoryUse::Implicit`]. This needs
-    /// [`crate::Feature::SafeDefaults`].
+    /// If the edit creates a directory, makes that [`super::metadata::DirectoryUse::Implicit`]. This needs feature level 6.
     Implicit,
 }
 

@@ -90,7 +90,7 @@ pub enum EditAction {
     Release,
     /// Creates a file from a range of another by reference. It replaces a file.
     CopyRange(SourceRange),
-    /// Gives a file or symlink another name, where nothing is. This and the following actions need [`crate::Feature::Posix`].
+    /// Gives a file or symlink another name, where nothing is.
     HardLink {
         /// The inode. It must have a path, or come from [`Self::CreateUnnamed`].
         file: Ino,
@@ -117,9 +117,9 @@ pub enum EditAction {
     },
     /// Replaces a range of a file with a range of another, by reference.
     Share(SharedRange),
-    /// Extends a file, or punches a hole into it. This needs [`crate::Feature::AtomicCalls`].
+    /// Extends a file, or punches a hole into it.
     Allocate(Allocation),
-    /// Changes the versions at the place. This needs [`crate::Feature::Versions`].
+    /// Changes the versions at the place.
     Version(VersionAction),
 }
 

@@ -344,12 +344,12 @@ pub enum MetadataRead {
     /// name refuses the query.
     Walk,
     /// A page of the directory, without the entries that a stalled write-back queue adds or changes. A client may ask for it after
-    /// [`Self::List`] has failed with [`crate::ErrorCode::NoSpace`]. Since [`crate::Feature::Stall`]. Answer: `Response::MetadataPage`.
+    /// [`Self::List`] has failed with [`crate::ErrorCode::NoSpace`]. Answer: `Response::MetadataPage`.
     ListStored {
         /// The name after which the page begins; from the first if `None`.
         after: Option<String>,
     },
-    /// One of the versions at the path. Since [`crate::Feature::Versions`]. Answer: `Response::Version`.
+    /// One of the versions at the path. Answer: `Response::Version`.
     Version {
         /// The version; the newest if `None`.
         id: Option<super::versions::VersionId>,

@@ -3,11 +3,11 @@
 pub(super) mod attributes;
 pub(super) mod change;
 pub(super) mod edit;
+pub(super) mod handle;
 pub(super) mod key_listing;
 pub(super) mod links;
 pub(super) mod metadata;
 pub(super) mod namespace;
-pub(super) mod options;
 pub(super) mod posix;
 pub(super) mod quota;
 pub(super) mod record;

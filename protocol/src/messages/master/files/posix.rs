@@ -1,6 +1,4 @@
 //! What a mount needs beyond [`Metadata`] and [`Edit`]: link counts, special files and exact times.
-//!
-//! Masters below [`crate::Feature::Posix`] return no [`PosixStat`], so its presence tells a client that the cluster has reached that level.
 
 use serde::{Deserialize, Serialize};
 

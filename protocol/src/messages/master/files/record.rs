@@ -20,7 +20,7 @@ pub struct AppendCommand {
     pub writer: Identity,
     /// The writer's session, and the number of this command in it.
     pub request: RequestId,
-    /// As `answered_below` of [`crate::messages::master::Request::Command`].
+    /// As in a [`SessionCommand`](crate::messages::master::SessionCommand).
     pub answered_below: u64,
     /// The inode of the file.
     pub file: Ino,

@@ -1,4 +1,4 @@
-//! Schedules, which take snapshots of a directory regularly. Since [`crate::Feature::Schedules`].
+//! Schedules, which take snapshots of a directory regularly.
 
 use jiff::Timestamp;
 use jiff::civil::DateTime;

@@ -113,7 +113,7 @@ pub enum SnapshotQuery {
         /// The name after which the page begins.
         after: Option<String>,
     },
-    /// Lists the schedules that no longer cover the path of their directory. Needs [`crate::Feature::MirrorRecovery`].
+    /// Lists the schedules that no longer cover the path of their directory.
     Displaced,
 }
 

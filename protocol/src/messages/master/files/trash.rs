@@ -22,8 +22,7 @@ pub enum TrashRef {
     Ino(Ino),
     /// The entry that was removed last from this path.
     Path(FsPath),
-    /// What was removed from this path, whether alone or together with a directory above it. Needs
-    /// [`crate::Feature::TreeRestores`].
+    /// What was removed from this path, whether alone or together with a directory above it.
     Within {
         /// The path.
         path: FsPath,

@@ -1,4 +1,4 @@
-//! The versions of files, and Object Lock. All of this needs [`crate::Feature::Versions`] **[format]**.
+//! The versions of files, and Object Lock **[format]**.
 
 use std::fmt;
 use std::str::FromStr;
@@ -232,25 +232,23 @@ pub enum VersionAction {
     },
     /// Adds a delete marker, even if no file is at the path.
     AddMarker,
-    /// Moves some entries of a directory that is too large to be renamed in one step. The answer is `Response::Done` until the whole
-    /// directory is at the path. This needs [`crate::Feature::OrdinaryVersions`].
+    /// Moves some entries of a directory that is too large to be renamed in one step. The answer is `Response::Done` until the
+    /// whole directory is at the path.
     MovePart {
         /// The directory to move.
         source: Ino,
         /// Whether it may replace an empty directory.
         replace: bool,
     },
-    /// Moves some entries of a directory in the trash into the directory at the path, which is created if it is missing. The answer is
-    /// `Response::Done` until only entries are left whose paths are taken. This needs [`crate::Feature::TreeRestores`].
+    /// Moves some entries of a directory in the trash into the directory at the path, which is created if it is missing. The
+    /// answer is `Response::Done` until only entries are left whose paths are taken.
     RestorePart {
         /// The directory, which may be inside another one in the trash.
         source: Ino,
     },
-    /// As [`Self::AddMarker`], but a null version that the marker replaces does not go to the trash. This needs
-    /// [`crate::Feature::OrdinaryVersions`].
+    /// As [`Self::AddMarker`], but a null version that the marker replaces does not go to the trash.
     AddMarkerWithoutTrash,
-    /// Changes nothing, but is refused if the cluster's limit forbids a retention until this time. The answer is `Response::Done`. This
-    /// needs [`crate::Feature::RetentionLimit`].
+    /// Changes nothing, but is refused if the cluster's limit forbids a retention until this time. The answer is `Response::Done`.
     CheckRetention {
         /// The end of the retention, in milliseconds since 1970.
         until_ms: i64,

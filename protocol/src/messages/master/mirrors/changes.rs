@@ -104,8 +104,8 @@ pub struct ContentChange {
     pub spans: Vec<Span>,
     /// What follows them.
     pub end: ContentEnd,
-    /// The first extents to read, if any span has data. With [`crate::Feature::SafeDefaults`], this is also set in the first change of
-    /// a file whose number of replicas is new or has changed, because its entry has that number.
+    /// The first extents to read, if any span has data. With feature level 6, this is also set in the first change of a file whose
+    /// number of replicas is new or has changed, because its entry has that number.
     pub located: Option<Box<Located>>,
 }
 
@@ -165,8 +165,7 @@ pub struct Step {
     pub path: FsPath,
     /// The change of the entry; `None` if this continues a file.
     pub entry: Option<EntryChange>,
-    /// Set if the entry is a new regular file. With [`crate::Feature::SafeDefaults`], it can also give an existing file another number
-    /// of replicas.
+    /// Set if the entry is a new regular file. With feature level 6, it can also give an existing file another number of replicas.
     pub new_file: Option<NewFile>,
     /// The ranges to write, and what follows them.
     pub content: Option<(RangeChanges, ContentEnd)>,

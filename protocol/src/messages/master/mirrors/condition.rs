@@ -1,4 +1,4 @@
-//! The problems of a mirror, and the data that an end has lost. These need [`crate::Feature::MirrorRecovery`].
+//! The problems of a mirror, and the data that an end has lost.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! Mirrors: directories that follow a directory of another cluster **[format]**. They need [`crate::Feature::Mirrors`].
+//! Mirrors: directories that follow a directory of another cluster **[format]**.
 
 mod changes;
 mod condition;

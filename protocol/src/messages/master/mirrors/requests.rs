@@ -71,7 +71,7 @@ pub enum MirrorAction {
         /// What to do.
         action: RoundAction,
     },
-    /// Records what the sender has seen. This and the later actions need [`crate::Feature::MirrorRecovery`].
+    /// Records what the sender has seen.
     Report(Observation),
     /// Names the client key that needs only `read` to copy from this end.
     Allow(Option<String>),
@@ -79,7 +79,7 @@ pub enum MirrorAction {
     AcceptMove,
     /// Replaces a lost extent, in the tree and in its snapshots.
     Repair(Box<Replacement>),
-    /// Changes what the end takes over. This needs [`crate::Feature::Takeover`].
+    /// Changes what the end takes over.
     Takeover(TakeoverAction),
 }
 
@@ -96,9 +96,9 @@ pub enum RoundAction {
     Apply(Vec<Step>),
     /// Deletes some displaced entries. If none is left, it takes the new base and ends the round.
     Finish,
-    /// Does what [`Self::Apply`] does, for a rollback. It needs [`crate::Feature::MirrorRecovery`].
+    /// Does what [`Self::Apply`] does, for a rollback.
     Revert(Vec<Reversal>),
-    /// Stores a page of the items that precede a round. It needs [`crate::Feature::Takeover`].
+    /// Stores a page of the items that precede a round.
     Import(SealedPage),
 }
 
@@ -125,8 +125,7 @@ pub enum MirrorQuery {
         /// The session for which read tokens are signed.
         session: SessionId,
     },
-    /// Reads the condition of an end. Answer: [`MirrorAnswer::Condition`]. This and the later queries need
-    /// [`crate::Feature::MirrorRecovery`].
+    /// Reads the condition of an end. Answer: [`MirrorAnswer::Condition`].
     Condition(MirrorEnd),
     /// Lists the ranges of a snapshot that cannot be read. Answer: [`MirrorAnswer::Damage`].
     Damage {
@@ -137,8 +136,7 @@ pub enum MirrorQuery {
         /// The file and the offset after which the page begins.
         after: Option<(Ino, u64)>,
     },
-    /// Reads a page of the items that the target takes over. Answer: [`MirrorAnswer::Items`]. This and the later queries need
-    /// [`crate::Feature::Takeover`].
+    /// Reads a page of the items that the target takes over. Answer: [`MirrorAnswer::Items`].
     Items {
         /// The end. A target lists only its client keys.
         end: MirrorEnd,

@@ -1,5 +1,4 @@
-//! What a target takes over besides the files: keys, quotas, schedules and the settings of S3 buckets. This needs
-//! [`crate::Feature::Takeover`].
+//! What a target takes over besides the files: keys, quotas, schedules and the settings of S3 buckets.
 
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! The one request that a mount keeps waiting at the leader. It needs [`crate::Feature::MountChannel`], and
+//! The one request that a mount keeps waiting at the leader.
 //! `docs/design/channel.md` explains it.
 
 use serde::{Deserialize, Serialize};

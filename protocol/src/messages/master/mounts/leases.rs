@@ -1,5 +1,5 @@
-//! Leases on directories, under which a mount answers lookups and listings by itself. All of this needs
-//! [`crate::Feature::Leases`]. `docs/design/leases.md` explains the protocol.
+//! Leases on directories, under which a mount answers lookups and listings by itself. `docs/design/leases.md` explains the
+//! protocol.
 
 use serde::{Deserialize, Serialize};
 

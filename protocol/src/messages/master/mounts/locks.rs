@@ -1,4 +1,4 @@
-//! File locks across machines, and their holders. All of this needs [`crate::Feature::Locks`].
+//! File locks across machines, and their holders.
 //!
 //! The masters know mounts, not processes. A mount registers as a *holder*, and is granted ranges of files. It then shares
 //! those ranges out among its own processes. `docs/design/locks.md` explains the protocol.

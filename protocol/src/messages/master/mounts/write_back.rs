@@ -1,5 +1,5 @@
-//! Delegated directories, in which a mount answers calls from its memory and stores its changes later. All of this needs
-//! [`crate::Feature::WriteBack`]. `docs/design/write-back.md` explains the protocol.
+//! Delegated directories, in which a mount answers calls from its memory and stores its changes later. `docs/design/write-back.md`
+//! explains the protocol.
 
 use serde::{Deserialize, Serialize};
 
@@ -52,7 +52,7 @@ pub enum WriteBack {
         /// The directories whose entries it changes. Both lists together have at most [`crate::limits::BACKLOG_INODES_MAX`] items.
         directories: Vec<Ino>,
     },
-    /// Does what [`Self::Delegate`] does, even if the tree has snapshots. Since [`crate::Feature::DelegatedSnapshots`].
+    /// Does what [`Self::Delegate`] does, even if the tree has snapshots.
     ///
     /// Answer: `Response::DelegatedAboveSnapshots` if a subdirectory has snapshots, and otherwise the same as for [`Self::Delegate`].
     DelegateWithSnapshots {

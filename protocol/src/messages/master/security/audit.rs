@@ -1,4 +1,4 @@
-//! The audit trail: who removed, replaced or renamed what. It needs [`crate::Feature::Access`].
+//! The audit trail: who removed, replaced or renamed what.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,5 +1,4 @@
-//! Keys as the masters know them: their grants, their revocation and their last use. All of this needs
-//! [`crate::Feature::Access`].
+//! Keys as the masters know them: their grants, their revocation and their last use.
 
 use serde::{Deserialize, Serialize};
 
@@ -22,21 +21,19 @@ pub enum KeyRequest {
         /// Whether to make the change. Otherwise it is only validated and described.
         apply: bool,
     },
-    /// Ends the suspension of all client keys that a restore of the masters has begun. Needs [`crate::Feature::Suspension`]. Answer:
-    /// `Response::KeyPlan`.
+    /// Ends the suspension of all client keys that a restore of the masters has begun. Answer: `Response::KeyPlan`.
     Resume {
         /// Whether to end it. Otherwise that is only described.
         apply: bool,
     },
-    /// Issues the key of a client that has been granted a directory. Needs TLS and [`crate::Feature::KeyIssue`]. Answer:
-    /// `Response::IssuedKey`.
+    /// Issues the key of a client that has been granted a directory. Needs TLS. Answer: `Response::IssuedKey`.
     Issue {
         /// The name of the key.
         name: String,
     },
 }
 
-/// A client's request for the key of one of its [delegates](crate::keys::Delegate). It needs TLS and [`crate::Feature::SignIn`].
+/// A client's request for the key of one of its [delegates](crate::keys::Delegate). It needs TLS.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SignIn {
     /// The person's user name.

@@ -1,5 +1,4 @@
-//! The rotation of the root key: which root keys the masters hold, and who still depends on an old one. All of this needs
-//! [`crate::Feature::Roots`].
+//! The rotation of the root key: which root keys the masters hold, and who still depends on an old one.
 
 use serde::{Deserialize, Serialize};
 

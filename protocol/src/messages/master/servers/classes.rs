@@ -1,4 +1,4 @@
-//! The messages about storage classes. All of them need [`crate::Feature::StorageClasses`].
+//! The messages about storage classes.
 
 use std::ops::AddAssign;
 

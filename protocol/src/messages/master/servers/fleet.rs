@@ -77,8 +77,7 @@ pub enum Order {
         /// The number of the replica; another replica of the same chunk stays.
         replica: ReplicaNumber,
     },
-    /// Make this replica: the masters have logged its row. Repeated with each heartbeat until a result is reported. From
-    /// [`crate::Feature::RepairInPlace`] on, it may name a damaged replica, whose bad blocks are then rewritten.
+    /// Make this replica: the masters have logged its row. Repeated with each heartbeat until a result is reported. It may name a damaged replica, whose bad blocks are then rewritten.
     Replicate(ReplicateOrder),
     /// Read this replica again, because a reader reported it, and report whether it is damaged.
     Verify {
@@ -90,28 +89,27 @@ pub enum Order {
     /// Make this replica of a large chunk that will replace small ones: the masters have logged its row. Repeated with
     /// each heartbeat until a result is reported.
     Compact(CompactOrder),
-    /// As [`Self::Compact`], with the hint to store beside the chunk. Needs [`crate::Feature::Hints`].
+    /// As [`Self::Compact`], with the hint to store beside the chunk.
     CompactWithHint(CompactOrder, Hint),
     /// Refuse peers whose keys were issued from a retired root key. Once there is one, every master repeats this with each
-    /// heartbeat, even if it does not lead. Needs [`crate::Feature::Roots`].
+    /// heartbeat, even if it does not lead.
     RetireRoots {
         /// The number of the oldest root key that is not retired.
         oldest: u32,
     },
-    /// Build this shard: the masters have logged its row. Repeated with each heartbeat until a result is reported. Needs
-    /// [`crate::Feature::Erasure`].
+    /// Build this shard: the masters have logged its row. Repeated with each heartbeat until a result is reported.
     Encode(crate::messages::master::EncodeOrder),
     /// Read all shards of a new stripe, and prove by decoding that they can replace the chunk. Repeated with each heartbeat until
-    /// [`OrderResult::StripeChecked`] is reported. Needs [`crate::Feature::Erasure`].
+    /// [`OrderResult::StripeChecked`] is reported.
     CheckStripe(crate::messages::master::StripeInfo),
     /// Move replicas between this server's own disks if they are unevenly full. It is repeated with each heartbeat for as long as
-    /// it applies. Needs [`crate::Feature::DiskBalance`].
+    /// it applies.
     BalanceDisks {
         /// How far a disk's utilisation may be from the server's mean, in millionths of the disk's space.
         threshold_ppm: u32,
     },
     /// Accept only tokens and tickets that are signed for this timeline; see [`crate::keys::Key::for_timeline`]. Every master of a
-    /// restored cluster repeats this with each heartbeat. Needs [`crate::Feature::Suspension`].
+    /// restored cluster repeats this with each heartbeat.
     TokenTimeline(crate::ids::Timeline),
 }
 

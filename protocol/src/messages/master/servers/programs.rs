@@ -4,13 +4,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Feature;
-use crate::hello::{LEVEL_MAX, cluster_level_for_chunkserver};
+use crate::hello::LEVEL_MAX;
 use crate::host::config::Span;
 use crate::ids::{Incarnation, MasterId, ServerId};
-
-/// The version of both releases that are too old to report theirs.
-const UNREPORTED_VERSION: &str = "0.1.0";
 
 /// The program of a master or chunkserver.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,7 +35,7 @@ impl Program {
     pub fn from_level(level: u32) -> Self {
         Self {
             level,
-            version: (level < Feature::Programs.level()).then(|| UNREPORTED_VERSION.to_owned()),
+            version: None,
             uptime_ms: None,
         }
     }
@@ -74,14 +70,14 @@ impl ServerProgram {
     #[must_use]
     pub fn is_too_old(&self, level: u32) -> bool {
         let supported = self.program.as_ref().map(|program| program.level);
-        supported.is_some_and(|supported| cluster_level_for_chunkserver(supported) < level)
+        supported.is_some_and(|supported| supported < level)
     }
 
     /// Returns whether it allows the cluster to rise to `level`. A silent server may come back with any program.
     #[must_use]
     pub fn is_ready(&self, level: u32) -> bool {
         let running = self.program.as_ref().filter(|_| !self.is_silent);
-        cluster_level_for_chunkserver(running.map_or(0, |program| program.level)) >= level
+        running.is_some_and(|program| program.level >= level)
     }
 }
 

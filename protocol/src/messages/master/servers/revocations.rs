@@ -1,5 +1,4 @@
-//! The copy of the revoked keys that chunkservers store, so that a restore of the masters does not undo a revocation
-//! **[format]**. All of this needs [`crate::Feature::Revocations`].
+//! The copy of the revoked keys that chunkservers store, so that a restore of the masters does not undo a revocation **[format]**.
 
 use serde::{Deserialize, Serialize};
 
@@ -81,7 +80,7 @@ mod tests {
     use super::*;
     use crate::keys::{Role, hex};
     use crate::limits::{KEY_NAME_BYTES_MAX, MESSAGE_BYTES_MAX};
-    use crate::messages::master::{KeyRequest, RecoveryAnswer, Request};
+    use crate::messages::master::{Call, ChunkserverCall, Envelope, KeyRequest, RecoveryAnswer};
 
     fn list(names: &[&str]) -> RevocationList {
         let identity = |name: &&str| Identity {
@@ -91,14 +90,18 @@ mod tests {
         RevocationList::signed(names.iter().map(identity).collect(), &Key::from_bytes([8; 32]))
     }
 
+    fn envelope(report: RevocationReport) -> Envelope {
+        Envelope::new(Call::Chunkserver(ChunkserverCall::Revocations(report)))
+    }
+
     #[test]
     fn golden_revocations() {
         let (list, mac) = (list(&["a"]), "1c82472b80fe6dde58a7c3dec20ebf8e");
-        let request = |report| hex(&encode(&Request::Revocations(report)));
-        assert_eq!(request(RevocationReport::Check(list.mac)), format!("1600{mac}"));
+        let request = |report| hex(&encode(&envelope(report)));
+        assert_eq!(request(RevocationReport::Check(list.mac)), format!("15060900{mac}00"));
         assert_eq!(
             request(RevocationReport::Remind(list.clone())),
-            format!("160101020161{mac}")
+            format!("1506090101020161{mac}00")
         );
         assert_eq!(hex(&list.to_file()), format!("0101020161{mac}92dd845a"));
         assert_eq!(
@@ -128,6 +131,6 @@ mod tests {
     fn the_longest_list_fits_a_message() {
         let name = "n".repeat(KEY_NAME_BYTES_MAX);
         let longest = list(&vec![name.as_str(); RevocationList::KEYS_MAX]);
-        assert!(encode(&Request::Revocations(RevocationReport::Remind(longest))).len() < MESSAGE_BYTES_MAX);
+        assert!(encode(&envelope(RevocationReport::Remind(longest))).len() < MESSAGE_BYTES_MAX);
     }
 }

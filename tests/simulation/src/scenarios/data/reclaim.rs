@@ -32,7 +32,7 @@ async fn form_nearly_full() -> [Host; 3] {
 
 async fn await_reclaimable(bytes: usize) {
     run::until("the space counts as reclaimable", DEADLINE, async || {
-        operator().reclaimable().await.expect("the masters answer") >= Some(bytes as u64)
+        operator().reclaimable().await.expect("the masters answer") >= bytes as u64
     })
     .await;
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use gabion_client::{Error, ErrorCode, KeyChange, MasterId, Operator, Right, Role};
 use gabion_protocol::frame::Kind;
-use gabion_protocol::messages::master::{Admin, Call, Envelope, KeyRequest, Request, RequestFields, Response, compat};
+use gabion_protocol::messages::master::{Admin, Call, Envelope, KeyRequest, Reply, RequestFields, Response};
 use gabion_simulated_kernel::{self as kernel, Host, Link};
 
 use super::steps::{cut, heal, make_leader, masters_except, metrics, mkdir};
@@ -76,11 +76,11 @@ pub(super) async fn a_grant_from_an_earlier_term_is_refused() {
     let connection = witness::dial_as(Role::Operator, leader).await.expect("the leader runs");
     let send = async |admin: Admin, nonce: Option<u64>| {
         let (call, fields) = (Call::Admin(admin), RequestFields::default().nonce(nonce));
-        let request = Request::Envelope(Envelope { call, fields });
+        let request = Envelope { call, fields };
         let answer = connection
             .call(Kind::MasterRequest, &request, Bytes::new(), DEADLINE)
             .await;
-        compat::upgrade_answer(answer.map(|(response, _)| response)).answer
+        Reply::from(answer.map(|(response, _)| response)).answer
     };
     let Ok(Response::Nonce(nonce)) = send(Admin::Nonce, None).await else {
         panic!("the leader has issued no nonce");

@@ -1,16 +1,9 @@
-//! Options of a query, which [`crate::messages::master::Request::QueryWithOptions`] carries.
+//! The handle of an open file.
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::Ino;
 use crate::path::FsPath;
-
-/// Options of a query.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct QueryOptions {
-    /// See [`QueryFields::base`](crate::messages::master::QueryFields#structfield.base).
-    pub base: Option<Ino>,
-}
 
 /// Names an open file for as long as it is open, even if it or a directory above it is renamed.
 ///

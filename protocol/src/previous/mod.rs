@@ -1,0 +1,4 @@
+//! Whatever exists on the wire only for release 0.4.0. The next release deletes all of it.
+
+pub mod polls;
+pub(crate) mod requests;
