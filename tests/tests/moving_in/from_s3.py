@@ -38,8 +38,9 @@ def start_import(bucket, *options, port=PORT):
     return subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
 
-def run(bucket, *options, code=0, port=PORT):
-    """Returns the totals of an import, and its findings by subject."""
+def run(bucket, *options, code=0, port=PORT, keys=("--keys", os.devnull)):
+    """Returns the totals of an import, and its findings by subject. By default, it is told that the source hides no keys."""
+    options += keys
     process = start_import(bucket, *options, port=port)
     output, errors = process.communicate()
     assert process.returncode == code, (options, process.returncode, output, errors)
@@ -138,7 +139,7 @@ def follow(source, bucket, **kind):
         change(source, bucket, 25, **kind)
         planned = run(bucket, "--delete", *options)[0]
         assert run(bucket, "--delete", "--apply", *options)[0] == planned
-        again = run(bucket, "--delete", "--apply", "--verify", *key_list(bucket))[0]
+        again = run(bucket, "--delete", "--apply", "--verify", keys=key_list(bucket))[0]
         assert [again[field] for field in ("copied", "markers", "bytes", "updated", "deleted")] == [0] * 5, again
         assert_alike(source, bucket)
 
@@ -305,13 +306,13 @@ def caution():
     source.delete_object(Bucket="hidden", Key="report/b")
     for key in "report", "top/below", "top/far/below", "top":
         source.put_object(Bucket="hidden", Key=key, Body=b"new")
-    for _ in range(2):
-        totals, found = run("hidden", "--apply", "--delete", "--verify", code=8)
+    for options in [], ["--verify"]:
+        totals, found = run("hidden", "--apply", "--delete", *options, keys=(), code=8)
         assert totals["deleted"] == 0 and found["the listing"].startswith("omitted"), found
         assert [read("hidden", key, VersionId=id) for key, id in ids.items()] == [b"kept"] * 2
         assert refusal(gateway.head_object, Bucket="hidden", Key="report/b") == 404
         assert read("hidden", "report") == b"new"
-    found = run("hidden", "--apply", *key_list("hidden"), code=8)[1]
+    found = run("hidden", "--apply", keys=key_list("hidden"), code=8)[1]
     assert sorted(found) == ["report/a", "report/b", "top/below", "top/far/below"], found
 
     # Objects become folders and the reverse. The last run also sets the quota.
@@ -518,7 +519,7 @@ def faults():
     changes["/flaky/parts"] = lambda: put_in_parts(source, "flaky", "parts", [5 << 20, 2])
     BadSource.hook = staticmethod(lambda path: changes.pop(path, lambda: None)())
     write_credentials(("expired", "expired"))
-    totals, found = run("flaky", "--apply", *key_list("flaky"), port=port)
+    totals, found = run("flaky", "--apply", keys=key_list("flaky"), port=port)
     assert (
         not changes and found == {} and totals["unchanged"] >= stored and totals["unchanged"] + totals["copied"] == 30
     )

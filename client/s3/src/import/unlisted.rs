@@ -35,7 +35,7 @@ pub(super) async fn import(import: Arc<Import>, key: String) -> Result<(), Failu
     key::conclude(&import, &key, outcome)
 }
 
-/// Says so if the listing, which had `page_count` pages, may have left keys out.
+/// Reports an omission if the listing, which had `page_count` pages, may have left keys out. Success would claim a complete copy.
 pub(super) fn report_doubt(import: &Import, page_count: usize) {
     let doubt = if import.options.keys.is_some() {
         return;
@@ -46,13 +46,7 @@ pub(super) fn report_doubt(import: &Import, page_count: usize) {
     } else {
         return;
     };
-    // A verification that succeeds claims that the copy is complete.
-    let finding = if import.options.verify {
-        Finding::Omitted
-    } else {
-        Finding::Note
-    };
-    import.report.add(finding, "the listing", doubt);
+    import.report.add(Finding::Omitted, "the listing", doubt);
 }
 
 /// Returns the key for a `line` with a key, or with the path of an object's metadata in the bucket's directory on a drive of MinIO.
