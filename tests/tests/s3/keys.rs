@@ -14,14 +14,21 @@ fn writes(s3: &Gateway, path: &str) -> [Request; 5] {
 }
 
 #[test]
-fn empty_directories_do_not_block_a_key() {
+fn the_empty_directories_of_former_objects_do_not_block_a_key() {
     let (cluster, s3) = start(&[]);
     put(&s3, "/data/source", "source");
-    let mkdir = |path: &str| cluster.gabion().args(["mkdir", "-p", path]).run().ok();
+    let leave_empty = |directory: &str| {
+        put(&s3, &format!("/data/{directory}/k"), "");
+        cluster
+            .gabion()
+            .args(["rm", &format!("/s3/data/{directory}/k")])
+            .run()
+            .ok();
+    };
     for condition in ["", "*"] {
         for write in writes(&s3, "/data/name") {
-            mkdir("/s3/data/name/a/b");
-            mkdir("/s3/data/name/c");
+            leave_empty("name/a/b");
+            leave_empty("name/c");
             write.header("if-none-match", condition).ok();
             assert!(cluster.stat("/s3/data/name").unwrap().is_file());
             s3.request("DELETE", "/data/name").ok();
@@ -29,8 +36,13 @@ fn empty_directories_do_not_block_a_key() {
     }
 
     for name in ["full/empty", "link", "limited", "saved"] {
-        mkdir(&format!("/s3/data/{name}"));
+        leave_empty(name);
     }
+    cluster
+        .gabion()
+        .args(["mkdir", "-p", "/s3/data/inbox", "/s3/data/above/inbox"])
+        .run()
+        .ok();
     put(&s3, "/data/full/k", "");
     put(&s3, "/data/marked/", "");
     cluster.gabion().args(["ln", "-s", "k", "/s3/data/link/l"]).run().ok();
@@ -44,7 +56,7 @@ fn empty_directories_do_not_block_a_key() {
         .args(["snapshot", "create", "/s3/data/saved@s"])
         .run()
         .ok();
-    for name in ["full", "marked", "link", "limited", "saved"] {
+    for name in ["full", "marked", "link", "limited", "saved", "inbox", "above"] {
         for write in writes(&s3, &format!("/data/{name}")) {
             write.fails(400, "InvalidRequest");
         }

@@ -319,7 +319,8 @@ fn a_write_removes_no_empty_directory_of_a_bucket_that_has_not_allowed_it() {
     let files = Attributes::new(&cluster);
     let key = s3.add_key(&["member", "--bucket", "data"]);
     s3.create_bucket("other");
-    cluster.gabion().args(["mkdir", "-p", "/s3/other/d/k/empty"]).run().ok();
+    put(&s3, "/other/d/k/empty/x", "");
+    cluster.gabion().args(["rm", "/s3/other/d/k/empty/x"]).run().ok();
     // The gateway remembers the settings that allow the write.
     s3.request("HEAD", "/data").key(&key).ok();
     files.exchange("/s3/data", "/s3/other");

@@ -257,7 +257,9 @@ fn only_an_object_that_stays_keeps_an_old_version_from_its_key() {
     let undo = |marker: &str| s3.request("DELETE", &format!("/data/a?versionId={marker}"));
     put(&s3, "/data/a", "old");
     let marker = version_of(s3.request("DELETE", "/data/a"));
-    cluster.gabion().args(["mkdir", "-p", "/s3/data/a/empty"]).run().ok();
+    // The directories above it count as implicit, so they give way.
+    cluster.gabion().args(["mkdir", "-p", "/s3/data/a/empty/x"]).run().ok();
+    cluster.gabion().args(["rm", "-r", "/s3/data/a/empty/x"]).run().ok();
     undo(&marker).ok();
     assert_eq!(get(&s3, "/data/a").text(), "old");
 

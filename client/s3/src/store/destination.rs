@@ -175,8 +175,7 @@ impl<'a> Destination<'a> {
         } else {
             let removed = empty_directories::remove(bucket, path, found.entry.ino, WithSettings::Keep).await;
             // The exact reason names another key, and the writer may have no right to list the bucket.
-            let why =
-                "it names a directory that is not empty, or has a quota, snapshots, settings or permissions of its own";
+            let why = "it names a directory that is not empty, was created outside S3, or has snapshots or settings";
             removed.map_err(from_cluster)?.map(|_| why.to_owned())
         };
         obstacle.map_or(Ok(0), |why| {

@@ -1,5 +1,5 @@
-//! Removes directories that hold no object. S3's clients can neither see nor remove them, so they must not block a key
-//! or keep a bucket from being deleted.
+//! Removes directories that hold no object. S3's clients can neither see nor remove them, so they must not keep
+//! a bucket from being deleted. They block a key only if somebody has created or configured them.
 
 use gabion_client::objects;
 use gabion_client::objects::DIRECTORY_MARKER;
@@ -11,7 +11,7 @@ use gabion_protocol::permissions::Permissions;
 
 use crate::store::{self, Bucket};
 
-/// What happens to an empty directory that has a quota or other settings, or that someone has made private.
+/// What happens to an empty directory that somebody has created, made private, or given a quota or other settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WithSettings {
     Keep,
@@ -58,8 +58,11 @@ pub(crate) async fn remove(
         if found.attribute(DIRECTORY_MARKER).is_some() && *path != bucket.path {
             return Ok(Some(format!("{:?} exists", path.as_str())));
         }
-        if with_settings == WithSettings::Keep && found.directory_use() == DirectoryUse::Configured {
-            return Ok(Some(format!("the directory {:?} has settings", path.as_str())));
+        if with_settings == WithSettings::Keep && found.directory_use() != DirectoryUse::Implicit {
+            return Ok(Some(format!(
+                "the directory {:?} was not created only for objects",
+                path.as_str()
+            )));
         }
         if with_settings == WithSettings::Keep
             && store::optional(bucket.client.quota(path).await)?
