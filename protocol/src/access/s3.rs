@@ -19,3 +19,5 @@ pub const ACL: &str = "s3-bucket.acl";
 pub const NEWEST_KEY: &str = "s3-bucket.newest-key";
 /// The same for the access keys of a mirror's other site, which numbers them separately.
 pub const NEWEST_GUEST: &str = "s3-bucket.newest-guest";
+/// The hidden attribute that marks a bucket whose owner has changed since its policy was put.
+pub const NEW_OWNER: &str = "s3-bucket.new-owner";

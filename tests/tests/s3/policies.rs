@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::{
     Attributes, SHORT_WAIT, admitted, begin_upload, complete, copy, delete_many, get, put, put_part, put_policy, start,
-    statement,
+    start_alone, statement,
 };
 
 #[test]
@@ -240,4 +240,30 @@ fn a_gateway_without_masters_answers_nothing_from_old_settings() {
     until("the settings are too old", DEADLINE, || {
         (preflight.send().status == 503).then_some(())
     });
+}
+
+#[test]
+fn the_public_access_of_a_bucket_does_not_pass_to_another_owner() {
+    let (cluster, s3) = start_alone(&["--allow-anonymous"]);
+    let status = |path| s3.request("GET", path).anonymous().send().status;
+    let public = || ["/data/k", "/data"].map(status);
+    let statements = [
+        statement("Allow", "*", &["GetObject"], "/*"),
+        statement("Deny", "gabion", &["DeleteObject"], "/*"),
+    ];
+    let publish_listing = || s3.request("PUT", "/data?acl").header("x-amz-acl", "public-read").ok();
+    put(&s3, "/data/k", "x");
+    put_policy(&s3, &statements).ok();
+    publish_listing();
+    assert_eq!(public(), [200, 200]);
+
+    cluster.operator().args(["chown", "daemon", "/s3/data"]).run().ok();
+    until("the bucket is private", DEADLINE, || {
+        (public() == [403, 403]).then_some(())
+    });
+    s3.request("DELETE", "/data/k").fails(403, "AccessDenied");
+    publish_listing();
+    assert_eq!(public(), [403, 200]);
+    put_policy(&s3, &statements).ok();
+    assert_eq!(public(), [200, 200]);
 }

@@ -20,7 +20,7 @@ mod stored;
 
 use gabion_client::Ino;
 use gabion_client::versions::Versioning;
-use gabion_protocol::access::s3::{NEWEST_GUEST, NEWEST_KEY};
+use gabion_protocol::access::s3::{NEW_OWNER, NEWEST_GUEST, NEWEST_KEY};
 use s3s::{S3Result, s3_error};
 
 pub(crate) use cache::SettingsCache;
@@ -81,6 +81,8 @@ impl Settings {
         if !stored.has_valid_acl {
             settings.acl = Acl::Private;
         }
+        // Public access does not pass to another owner.
+        settings.block.ignores_policy |= stored.number(NEW_OWNER).is_some();
         settings
     }
 

@@ -5,7 +5,7 @@ use gabion_client::{
     AttributeChange, AttributeFilter, ChangeOptions, Client, Error, FsPath, Ino, Metadata, Precondition,
 };
 use gabion_protocol::access::hidden::HIDDEN_PREFIX;
-use gabion_protocol::access::s3::{ACL, CREATED, NEWEST_GUEST, NEWEST_KEY, POLICY};
+use gabion_protocol::access::s3::{ACL, CREATED, NEW_OWNER, NEWEST_GUEST, NEWEST_KEY, POLICY};
 use s3s::{S3Error, S3Result, s3_error};
 
 use crate::access::keys::AccessKey;
@@ -163,6 +163,7 @@ impl Stored {
         records::filter(Kind::ALL.map(Kind::attribute).into_iter().chain([
             NEWEST_KEY,
             NEWEST_GUEST,
+            NEW_OWNER,
             CREATED,
             DEFAULT_OWNERSHIP,
         ]))
@@ -224,6 +225,7 @@ impl Stored {
         }
         if can_record && kind == Kind::Policy {
             changes.extend(newest.record());
+            changes.extend(attributes::unset(&records::hidden(NEW_OWNER)));
         }
         changes
     }

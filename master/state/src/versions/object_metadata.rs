@@ -3,8 +3,8 @@
 
 use std::sync::LazyLock;
 
-use gabion_protocol::access::hidden::HIDDEN_PREFIX;
-use gabion_protocol::access::s3::OBJECT_ACL;
+use gabion_protocol::access::hidden::{HIDDEN_PREFIX, STAMP_PREFIX};
+use gabion_protocol::access::s3::{ACL, NEW_OWNER, OBJECT_ACL, POLICY};
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::AttributeChange;
 
@@ -102,12 +102,22 @@ fn described_length(attributes: &Attributes) -> Option<u64> {
     etag.split(' ').nth(1)?.parse().ok()
 }
 
-/// Makes an object private that `changes` have given to another owner, unless they also publish it.
+/// Makes an object or a bucket private that `changes` have given to another owner, unless they also publish it.
 pub(crate) fn after_change_of_owner(tx: &Tx<'_>, attributes: &mut Attributes, changes: &[AttributeChange]) {
     let publishes =
         |change: &AttributeChange| matches!(change, AttributeChange::Set { name, .. } if name == OBJECT_ACL);
-    if !tx.command.is_mirror_round() && !changes.iter().any(publishes) {
-        withdraw_public_access(tx, attributes);
+    if tx.command.is_mirror_round() || !tx.is_upgraded() || changes.iter().any(publishes) {
+        return;
+    }
+    withdraw_public_access(tx, attributes);
+    let extended = &mut attributes.extended;
+    if extended.contains_key(ACL) {
+        // A stamp that is older than the bucket's name grants nothing.
+        extended.insert(format!("{STAMP_PREFIX}{ACL}"), 0_u64.to_be_bytes().into());
+    }
+    if extended.contains_key(POLICY) {
+        // The policy must stay, because its denials and its grants to keys still apply.
+        extended.insert(format!("{HIDDEN_PREFIX}{NEW_OWNER}"), b"1".into());
     }
 }
 
