@@ -56,7 +56,7 @@ pub(crate) fn set(tx: &mut Tx<'_>, path: &FsPath, rules: &[ScheduleRule], wall_m
         guard::refuse_in_rehearsal(tx.rows(), row.0)?;
         retention_limit::check(tx, rule.keep_ms)?;
     }
-    snapshots::place(&path, &scheduled_name(wall_ms)).map_err(|_| Refusal::PathsTooLong)?;
+    snapshots::place(&path, &scheduled_name(wall_ms, tx.is_upgraded())).map_err(|_| Refusal::PathsTooLong)?;
     let needed: u64 = rules.iter().map(share).sum();
     let has_new_rule = rules.iter().any(|rule| old.iter().all(|(old, _)| old != rule));
     if has_new_rule || needed > shares(&old) {

@@ -79,7 +79,7 @@ pub(super) fn take(tx: &mut Tx<'_>, root: Ino, wall_ms: i64) -> Result<(), Apply
     let expiry = keep_ms.map(|ms| Deadline::after(now, ms));
     let lock_ms = lock_ms.map(|ms| retention_limit::cut(tx, ms)).transpose()?;
     let lock = lock_ms.map(|ms| Deadline::of_lock(now, wall_ms.saturating_add_unsigned(ms)));
-    let row = free_name(tx, root, &scheduled_name(wall_ms))?;
+    let row = free_name(tx, root, &scheduled_name(wall_ms, tx.is_upgraded()))?;
     snapshots::insert(tx, &row, wall_ms, SnapshotDeadlines { expiry, lock })?;
     // The snapshot must include what a mount has queued.
     conflicts::check_changes(tx)

@@ -20,7 +20,7 @@ fn users_share_a_directory_and_find_previous_versions() {
     let script = r#"
         start_samba; chmod 2770 lab; chgrp lab lab; setfacl -d -m g:lab:rwx lab
         echo first > $L/f; smb ann "mkdir lab/plans; put $L/f lab/plans/f"
-        gabion snapshot create /@auto-2027-01-31-1400
+        gabion snapshot create /@auto-2027-01-31-1400-UTC
         echo second > $L/f; smb bob "put $L/f lab/plans/f"
         [ "$(stat -c %u:%g lab/plans/f) $(cat lab/plans/f)" = '5001:5000 second' ]
         fails NT_STATUS_ACCESS_DENIED smb eve "get lab/plans/f $L/stolen"

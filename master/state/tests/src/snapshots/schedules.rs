@@ -89,9 +89,9 @@ impl World {
         page.snapshots.into_iter().map(|info| info.name).collect()
     }
 
-    /// Returns the names without their common beginning.
+    /// Returns the names without their common beginning and their zone.
     fn dates(&self) -> String {
-        self.names().join(" ").replace("auto-2024-", "")
+        self.names().join(" ").replace("auto-2024-", "").replace("-UTC", "")
     }
 }
 
@@ -151,7 +151,7 @@ fn a_schedule_follows_its_directory() {
     assert_eq!(world.count(key::Kind::Snapshot), 0);
     world.run(restore("/d", Some("/e"))).unwrap();
     world.work();
-    world.run(forget("/e", "auto-2024-02-01-1020")).unwrap();
+    world.run(forget("/e", "auto-2024-02-01-1020-UTC")).unwrap();
     world.run(remove("/e", false)).unwrap();
     world.work_for(2 * HOUR);
     assert_eq!(world.count(key::Kind::Schedule), 0);
@@ -309,7 +309,7 @@ fn ticks_that_catch_up_do_not_shorten_a_lock() {
     world.machine.tick(6000);
     world.wall_ms += DAY as i64;
     world.pass(HOURLY.keep_ms - 1);
-    let removals = ["auto-2024-02-01-1020", "s"].map(|name| forget("/d", name));
+    let removals = ["auto-2024-02-01-1020-UTC", "s"].map(|name| forget("/d", name));
     for removal in removals.clone() {
         assert!(is_locked(&world.run(removal)));
     }
@@ -403,4 +403,17 @@ fn a_schedule_waits_until_a_restore_of_the_masters_is_finished() {
     world.work();
     assert_eq!(world.dates(), "02-01-1020 02-01-1220");
     world.machine.check();
+}
+
+#[test]
+fn a_log_of_feature_level_5_gives_names_without_a_zone() {
+    let mut world = World {
+        machine: Machine::new(),
+        ..World::new()
+    };
+    world.machine.apply(&Command::SetLevel { level: 5 }).0.unwrap();
+    world.run(mkdir("/d")).unwrap();
+    world.schedule(&[HOURLY]).unwrap();
+    world.work();
+    assert_eq!(world.names(), ["auto-2024-02-01-1020"]);
 }

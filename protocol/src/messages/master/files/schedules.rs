@@ -63,11 +63,13 @@ fn next_month(wall_ms: i64) -> Option<i64> {
 }
 
 /// Returns the name of a snapshot that a schedule takes at `wall_ms` **[format]**. It has no colon, which Windows would refuse.
+/// It names its zone once the cluster `is_upgraded`.
 #[must_use]
-pub fn scheduled_name(wall_ms: i64) -> String {
+pub fn scheduled_name(wall_ms: i64, is_upgraded: bool) -> String {
+    let zone = if is_upgraded { "-UTC" } else { "" };
     let time = utc(wall_ms).unwrap_or_default();
     let (year, month, day, hour, minute) = (time.year(), time.month(), time.day(), time.hour(), time.minute());
-    format!("auto-{year:04}-{month:02}-{day:02}-{hour:02}{minute:02}")
+    format!("auto-{year:04}-{month:02}-{day:02}-{hour:02}{minute:02}{zone}")
 }
 
 /// One rule of a schedule, such as "daily for 30 days".
