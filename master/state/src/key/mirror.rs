@@ -75,7 +75,7 @@ pub struct MirrorNotes {
 /// The work that a round has put off. See `mirrors::pending`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct PendingWork {
-    /// The closed inodes on the path of the cursor, from the top down.
+    /// The closed inodes, in ascending order of their depths.
     pub closed: Vec<ClosedInode>,
     /// A file that wants more replicas, and the offset from which its chunks do not know that yet.
     pub raising: Option<(Ino, u64)>,
@@ -86,7 +86,7 @@ pub struct PendingWork {
 pub struct ClosedInode {
     /// The inode.
     pub ino: Ino,
-    /// The number of names in its path from the mirror's directory.
+    /// The number of names in its path from the mirror's directory, or 0 if it stays closed until the round ends.
     pub depth: u32,
     /// The mode that it gets then.
     pub mode: u32,

@@ -31,7 +31,7 @@ const UNFINISHED_GENERATION: u32 = 1 << 31;
 
 /// A target's directory during a round.
 pub(super) struct Tree {
-    root: Ino,
+    pub(super) root: Ino,
     path: FsPath,
     pub(super) start: Start,
     /// The beginning of the names of parked entries.

@@ -2,10 +2,14 @@
 //!
 //! A directory gets its new place and permissions before its entries change, and a file before its content does. The old entries and
 //! bytes were not meant for the new readers, so such an inode stays closed until the round has passed it.
+//!
+//! A file with several names changes at the first of them. The round may yet remove or hide another one, so such a file stays closed
+//! until the round ends.
 
 use gabion_protocol::ids::Ino;
 use gabion_protocol::permissions::{ACCESS_ACL, WINDOWS_ACL};
 
+use super::entries::Tree;
 use super::kept;
 use super::retained::Start;
 use crate::cluster::settings;
@@ -16,6 +20,9 @@ use crate::namespace::entries;
 use crate::replication::replicas;
 use crate::rows::RowsError;
 use crate::tx::{ApplyError, Tx, if_allowed};
+
+/// The number of closed inodes from which on the mirror's directory is closed instead of further hard links **[format]**.
+const CLOSED_MAX: usize = 256;
 
 /// An entry that a step has just changed.
 #[derive(Clone, Copy)]
@@ -28,12 +35,12 @@ pub(super) struct Entered {
     pub(super) has_content: bool,
 }
 
-/// Closes `entry` if it still has old entries or bytes, and may have gained readers.
-pub(super) fn close(tx: &mut Tx<'_>, work: &mut PendingWork, start: &Start, entry: Entered) -> Result<(), RowsError> {
-    let (ino, at) = (entry.ino, Some(start.revision));
-    let mut inode = tx.require(&InodeKey(ino))?;
-    let is_unfinished = entry.has_content || inode.is_directory() && !entries::is_empty(tx.rows(), ino)?;
-    if !is_unfinished {
+/// Closes `entry` if it may have gained readers while it still has old entries or bytes, or if it has changed and has other names.
+pub(super) fn close(tx: &mut Tx<'_>, work: &mut PendingWork, tree: &Tree, entry: Entered) -> Result<(), RowsError> {
+    let (ino, at) = (entry.ino, Some(tree.start.revision));
+    let inode = tx.require(&InodeKey(ino))?;
+    let is_linked = inode.has_several_names();
+    if !(is_linked || entry.has_content || inode.is_directory() && !entries::is_empty(tx.rows(), ino)?) {
         return Ok(());
     }
     let Some(before) = history::get(tx.base(), &InodeKey(ino), at)? else {
@@ -43,19 +50,24 @@ pub(super) fn close(tx: &mut Tx<'_>, work: &mut PendingWork, start: &Start, entr
     let new = tx.get(&AttributesKey(ino))?.unwrap_or_default();
     let acl = |attributes: &Attributes| [ACCESS_ACL, WINDOWS_ACL].map(|name| attributes.extended.get(name).cloned());
     let is_same = (before.mode, &old.owner, &old.group, acl(&old)) == (inode.mode, &new.owner, &new.group, acl(&new));
-    if is_same && !entry.has_new_name {
-        return Ok(());
-    }
-    work.closed.push(ClosedInode {
-        ino,
-        depth: entry.depth as u32,
-        mode: inode.mode,
-    });
     // A new owner must wait too. An ACL counts as long as the mode fits it, which 0700 may.
-    inode.mode &= match old.owner == new.owner && !new.extended.contains_key(ACCESS_ACL) {
+    let mask = match old.owner == new.owner && !new.extended.contains_key(ACCESS_ACL) {
         true => kept::MODE,
         false => 0,
     };
+    let (ino, depth, mask) = match is_linked {
+        false if is_same && !entry.has_new_name => return Ok(()),
+        true if is_same && !entry.has_content => return Ok(()),
+        false => (ino, entry.depth as u32, mask),
+        true if work.closed.len() < CLOSED_MAX => (ino, 0, mask),
+        true => (tree.root, 0, 0),
+    };
+    let mut inode = tx.require(&InodeKey(ino))?;
+    if work.closed.iter().all(|closed| closed.ino != ino) {
+        let (at, mode) = (work.closed.partition_point(|closed| closed.depth <= depth), inode.mode);
+        work.closed.insert(at, ClosedInode { ino, depth, mode });
+    }
+    inode.mode &= mask;
     tx.put_changed(ino, &mut inode);
     Ok(())
 }

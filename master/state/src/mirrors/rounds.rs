@@ -173,7 +173,7 @@ fn enter(
                     has_new_name: entry.placement != Placement::Kept,
                     has_content,
                 };
-                pending::close(tx, work, &tree.start, entered)?;
+                pending::close(tx, work, tree, entered)?;
                 if let Some(file) = new_file.filter(|_| !is_new) {
                     pending::set_replicas(tx, work, &tree.start, (ino, file.replicas))?;
                 }

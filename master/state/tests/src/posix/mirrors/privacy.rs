@@ -151,3 +151,48 @@ fn a_tree_of_the_greatest_depth_can_still_be_parked() {
         target.follow(&mut source);
     }
 }
+
+/// Mirrors `count` files of this `mode` that are in both `/m/home` and `/m/public`. At the source, each then loses its public name, and
+/// gets a `change`.
+fn former_links_stay_private(count: usize, (bytes, mode): (&[u8], u32), change: impl Fn(&mut World, &str)) {
+    let (mut source, mut target) = pair_at(6);
+    for (directory, mode) in [("/m/home", 0o700), ("/m/public", 0o755)] {
+        source.run(mkdir(directory)).unwrap();
+        source.chmod(directory, mode);
+    }
+    source.chmod("/m", 0o755);
+    let names = Vec::from_iter((0..count).map(|number| ["home", "public"].map(|at| format!("/m/{at}/{number}"))));
+    for [private, public] in &names {
+        put(&mut source, private, bytes);
+        source.chmod(private, mode);
+        let file = source.inode_at(private);
+        source.edit_at(public, EditAction::HardLink { file }).unwrap();
+    }
+    target.follow(&mut source);
+    let base = source.dump();
+    for [private, public] in &names {
+        source.run(remove(public, false)).unwrap();
+        change(&mut source, private);
+    }
+    target.begin(&mut source);
+    while !target.receive(&source, UNLIMITED, count.div_ceil(8)) {
+        assert_eq!(target.exposed(), [""; 0]);
+    }
+    let mut undone = target.fork();
+    undone.advance(RoundAction::Undo);
+    undone.complete(&source);
+    undone.assert_shows(&base);
+    target.complete_privately(&source);
+    target.assert_shows(&source.dump());
+}
+
+#[test]
+fn the_former_public_name_of_a_hard_link_shows_no_secret() {
+    former_links_stay_private(2, (SECRET, 0o600), |source, file| source.chmod(file, 0o644));
+    // The mirror's row does not list the last of 260 files.
+    for count in [2, 260] {
+        former_links_stay_private(count, (b"public", 0o644), |source, file| {
+            source.write_at(file, 0, SECRET).unwrap();
+        });
+    }
+}
