@@ -177,7 +177,12 @@ impl Client {
             let path = sources[0].clone();
             if let Response::Attributes(attributes) = masters.query(Query::Attributes { path }).await? {
                 let source = Permissions::with_attributes(mode, &attributes);
-                mode = NewMode::copy(&source, NewEntry::File, self.state.config.umask).encode();
+                let mut asked = NewMode::copy(&source, NewEntry::File, self.state.config.umask);
+                // The result allows only what each of its parts allows.
+                for other in &originals[1..] {
+                    (asked.mode, asked.masked) = (asked.mode & other.mode, asked.masked & other.mode);
+                }
+                mode = asked.encode();
             }
         }
         let open = Op::OpenSized {

@@ -101,12 +101,19 @@ pub(crate) fn copy(tx: &mut Tx<'_>, copy: &CopyFiles, wall_ms: i64) -> Result<Ou
         .map(|source| source.content.extents)
         .fold(0, u64::saturating_add);
     at_most(usize::try_from(extents).unwrap_or(usize::MAX), COPY_EXTENTS_MAX)?;
+    let mut mode = permissions::mode_for_copy(tx, first.ino, &first.inode, first.at)?;
+    if tx.is_upgraded() {
+        // The result allows only what each of its parts allows.
+        for other in &found[1..] {
+            mode &= permissions::mode_for_copy(tx, other.ino, &other.inode, other.at)?;
+        }
+    }
     let options = UploadOptions {
         replicas: Some(first.content.replicas),
         chunk_bytes: Some(first.content.chunk_bytes),
         replace: copy.replace,
         parents: copy.parents,
-        mode: permissions::mode_for_copy(tx, first.ino, &first.inode, first.at)?,
+        mode,
         modified_ms: copy.keep_time.then_some(first.inode.modified_ms),
     };
     let mut content = uploads::empty(tx.world.cluster.settings, &options)?;

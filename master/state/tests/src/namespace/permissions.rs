@@ -109,3 +109,20 @@ fn the_umask_applies_wherever_no_mode_was_chosen() {
     assert_eq!(cluster.run_with_umask(0o027, copy("/shared", "/copy")), 0o640);
     assert_eq!(cluster.run_with_umask(0, create("/d/private", 0o644)), 0o600);
 }
+
+#[test]
+fn joined_files_are_as_private_as_each_of_their_parts() {
+    for (level, expected) in [(5, 0o644), (6, 0o600)] {
+        let mut cluster = Cluster::at(level);
+        cluster.run(create("/header", 0o644));
+        cluster.run(create("/salaries", 0o600));
+        let join = ClientCommand::Copy(CopyFiles {
+            sources: vec![path("/header"), path("/salaries")],
+            to: path("/joined"),
+            replace: false,
+            parents: false,
+            keep_time: false,
+        });
+        assert_eq!(cluster.run(join), expected, "{level}");
+    }
+}
