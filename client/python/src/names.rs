@@ -5,7 +5,7 @@ use gabion_client::{
     SnapshotInfo, TrashEntry, TrashRef,
 };
 use gabion_protocol::limits::LIST_PAGE_MAX;
-use gabion_protocol::permissions::{NewEntry, NewMode, USUAL_UMASK};
+use gabion_protocol::permissions::{NewEntry, NewMode, Permissions, USUAL_UMASK};
 use pyo3::prelude::*;
 
 use crate::call::{Call, Output};
@@ -74,6 +74,18 @@ impl Names {
         };
         let options = DirOptions::default().mode(asked).parents(parents);
         self.call(|client| async move { client.create_dir_with(&path.0, options).await.map(drop) })
+    }
+
+    /// Creates `path` and its parents. It gets the permissions of a copy of the directory `source`.
+    fn mkdir_like(&self, source: Path, path: Path) -> PyResult<Call> {
+        let umask = self.umask;
+        self.call(move |client| async move {
+            let (source, _) = client.resolve(&source.0).await?;
+            let found = client.at(Ino::ROOT).stat(&source, AttributeFilter::All).await?;
+            let asked = NewMode::copy(&Permissions::of(&found), NewEntry::Directory, umask);
+            let options = DirOptions::default().mode(asked).parents(true);
+            client.create_dir_with(&path.0, options).await.map(drop)
+        })
     }
 
     fn rename(&self, source: Path, target: Path, replaces: bool) -> PyResult<Call> {

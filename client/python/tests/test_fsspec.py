@@ -6,10 +6,12 @@ import gc
 import io
 import itertools
 import multiprocessing
+import os
 import pickle
 import random
 import signal
 import socket
+import subprocess
 import threading
 import zipfile
 import zlib
@@ -105,6 +107,26 @@ def test_private_files_and_directories_stay_private(spec, fs, root, tmp_path, op
     spec.get(f"{root}/copy", str(tmp_path / "got"), recursive=True)
     assert {name: fs.stat(f"{root}/put/{name}").st_mode & 0o777 for name in modes} == modes
     assert {name: (tmp_path / "got" / name).stat().st_mode & 0o777 for name in modes} == modes
+
+
+@pytest.mark.parametrize("call", ["cp", "mv", "get", "put"])
+def test_a_pattern_opens_no_private_directory(spec, fs, root, tmp_path, call):
+    modes = {"ann": 0o700, "lab": 0o750}
+    for name, mode in modes.items():
+        (tmp_path / "tree" / name).mkdir(mode, parents=True)
+        (tmp_path / "tree" / name / "notes").touch()
+    spec.put(str(tmp_path / "tree"), f"{root}/tree", recursive=True)
+    source, target = (tmp_path if call == local else root for local in ("put", "get"))
+    getattr(spec, call)(f"{source}/tree/*/notes", f"{target}/copy/")
+    stat = os.stat if call == "get" else fs.stat
+    assert {name: stat(f"{target}/copy/{name}").st_mode & 0o777 for name in modes} == modes
+
+
+def test_the_copy_of_a_directory_with_a_windows_acl_is_private(spec, fs, root, cluster):
+    spec.pipe(f"{root}/share/file", b"")
+    subprocess.run(["gabion", "xattr", "set", f"{root}/share", "security.NTACL", "x"], env=cluster.env, check=True)
+    spec.cp(f"{root}/share", f"{root}/copy", recursive=True)
+    assert fs.stat(f"{root}/copy").st_mode & 0o777 == 0o700
 
 
 def test_wildcards_never_cost_another_file(spec, root):

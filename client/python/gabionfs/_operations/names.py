@@ -132,6 +132,11 @@ class Names(Operations):
             await self.makedirs(posixpath.dirname(path.rstrip("/")), exist_ok=True)
         await self._wait(self._names().mkdir(path, mode, exist_ok), path)
 
+    async def _mkdir_like(self, src: Path, dst: Path) -> None:
+        """Create the directory `dst` with the permissions of a copy of the directory `src`."""
+        src, dst = remote(src), remote(dst)
+        await self._wait(self._names().mkdir_like(src, dst), src)
+
     async def _check_slashes(self, action: str, path: str, *targets: str) -> None:
         """Require `path` to be a directory if it or its new name ends in a slash."""
         if any(name.endswith("/") for name in (path, *targets)) and not (await self.lstat(path)).is_dir():

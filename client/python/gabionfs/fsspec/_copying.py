@@ -35,12 +35,12 @@ class Copy:
     async def prepare(self, source: Any, target: Any, recursive: bool, maxdepth: int | None) -> tuple[Any, Any]:
         """Create the directories of the copy, and return the sources and targets to pass to fsspec."""
         if isinstance(source, list) and isinstance(target, list):
-            await self._create_directories(dict(zip(map(self._target, target), source, strict=False)), None)
+            await self.create_directories(dict(zip(map(self._target, target), source, strict=False)), None)
         if not (isinstance(source, str | os.PathLike) and isinstance(target, str | os.PathLike)):
             return source, target
         top, base = make_path_posix(source) if self.is_upload else self.fs._strip_protocol(source), self._target(target)
         looks_magic = has_magic(top) and not self.is_upload and await self.fs._is_literal(top)
-        if not (recursive or looks_magic):
+        if not (recursive or has_magic(top)):
             return source, target
         if self.is_upload:
             paths = LocalFileSystem().expand_path(top, recursive, maxdepth)
@@ -58,8 +58,8 @@ class Copy:
             targets = [inside + path.removeprefix(top) for path in paths]
         else:
             targets = other_paths(paths, base, exists=goes_inside) if paths else []
-        await self._create_directories(dict(zip(targets, paths, strict=True)), base)
-        return paths, targets
+        await self.create_directories(dict(zip(targets, paths, strict=True)), base)
+        return (paths, targets) if paths else (source, target)
 
     def _target(self, path: Any) -> str:
         return str(make_path_posix(path).rstrip("/") or "/" if self.is_download else self.fs._strip_protocol(path))
@@ -67,7 +67,7 @@ class Copy:
     async def _isdir(self, path: str, is_local: bool) -> bool:
         return os.path.isdir(path) if is_local else await self.fs._isdir(path)
 
-    async def _create_directories(self, sources: dict[str, str], base: str | None) -> None:
+    async def create_directories(self, sources: dict[str, str], base: str | None) -> None:
         """Create the directories among the keys of `sources`, and those between them and `base`, from the top down."""
         directories = {}
         for target, source in sources.items():
@@ -96,5 +96,4 @@ class Copy:
             await client.makedirs(posixpath.dirname(target), exist_ok=True)
             await client.sync(os.path.abspath(source), SCHEME + target, exclude="*")
         else:
-            mode = (await client.stat(self.fs._strip_protocol(source))).st_mode
-            await client.makedirs(target, mode & 0o055 | 0o700, exist_ok=True)
+            await client._mkdir_like(self.fs._strip_protocol(source), target)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 from fsspec.utils import other_paths, stringify_path
 
 from .._aio import AsyncClient
+from ._copying import Copy
 
 if TYPE_CHECKING:
     from ._filesystem import GabionFileSystem
@@ -38,6 +39,8 @@ async def move(fs: "GabionFileSystem", path1: Any, path2: Any, recursive: bool) 
         waiting.discard(source)
         if target in waiting:
             raise ValueError(f"cannot move {source} to {target}, which is a source that has not been moved yet")
+    if not isinstance(path2, list):
+        await Copy(fs).create_directories({target: source for source, target in renames}, fs._strip_protocol(path2))
     for pair in renames:
         await rename(fs._aio, *pair)
     for directory in emptied:
