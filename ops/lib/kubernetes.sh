@@ -35,6 +35,6 @@ check_chart() {
   version=$(sed -n 's/^version = "\(.*\)"/\1/p' "$top/Cargo.toml")
   grep -qx "appVersion: $version" "$chart/Chart.yaml" || { say "the chart's appVersion is not $version"; return 1; }
   install_once "$target_dir/tools/helm" python pyyaml==6.0.3
-  [ -d "$target_dir/tools/helm/python" ] || { skip_step "the chart's released values" "needs Python with pip"; return; }
-  HELM=$helm PYTHONPATH=$top/tests/kubernetes "$target_dir/tools/helm/python/bin/python" -B -m unittest released_values rendering value_checks
+  [ -d "$target_dir/tools/helm/python" ] || { skip_step "the chart's values" "needs Python with pip"; return; }
+  HELM=$helm PYTHONPATH=$top/tests/kubernetes "$target_dir/tools/helm/python/bin/python" -B -m unittest value_effects rendering value_checks
 }

@@ -1,30 +1,24 @@
-# The programs of the releases, built once from this repository's history and cached. The upgrade tests run them beside
+# The programs of the previous release, built once from this repository's history and cached. The upgrade tests run them beside
 # the current programs. Source this file after rocksdb.sh.
 # shellcheck shell=bash disable=SC2154
 
-# Each release, followed by the programs that the tests need from it. tests/src/released.rs lists the same releases.
-releases=(
-  'e3b02ca gabion gabion-master gabion-chunkserver gabion-verify'
-  'fba1805 gabion gabion-master gabion-chunkserver gabion-verify gabion-mount gabion-s3'
-  'afcdb17 gabion gabion-master gabion-chunkserver gabion-verify gabion-mount gabion-s3'
-  '887636e gabion gabion-master gabion-chunkserver gabion-verify gabion-mount gabion-s3 gabion-csi'
-  'bdd8c749 gabion gabion-master gabion-chunkserver gabion-verify gabion-mount gabion-s3 gabion-csi'
-)
+# tests/src/released.rs names the same commit.
+previous_release=bdd8c749
+previous_programs=(gabion gabion-{master,chunkserver,verify,mount,s3,csi})
 
-# The Cargo profile for all releases. It optimises only the crates through which every byte passes, because the tests
+# The Cargo profile for that release. It optimises only the crates through which every byte passes, because the tests
 # spend far less time in these programs than the compiler would. Assertions are off, as they are in the shipped programs.
 released_profile=(
   'inherits="dev"' debug=false incremental=false debug-assertions=false overflow-checks=false
   package.{crc32fast,crc-fast,md-5,sha2}.opt-level=3
 )
 
-# build_release DIR COMMIT PROGRAM…: builds the programs of COMMIT into DIR/COMMIT, unless that directory exists. All
-# releases share DIR/target, so their common dependencies are compiled once. The body is a subshell, which releases the
-# lock when it ends.
+# build_release DIR: builds the previous release into DIR/COMMIT, unless that directory exists. The body is a subshell,
+# which releases the lock when it ends.
 build_release() (
-  local commit=$2 dir=$1/$2 target=$1/target build=$1/build programs=("${@:3}")
+  local commit=$previous_release dir=$1/$previous_release target=$1/target build=$1/build programs=("${previous_programs[@]}")
   [ ! -d "$dir" ] || return 0
-  # Only one release is built at a time, and another run may be building this one.
+  # Another run may be building it.
   exec 8>"$1/lock"
   if have flock; then flock 8; fi
   [ ! -d "$dir" ] || return 0
@@ -42,7 +36,7 @@ build_release() (
   unset ROCKSDB_LIB_DIR
   begin_rocksdb "$build/source"
   await_rocksdb
-  # Cargo takes its compiler flags from the current directory. Each release's own flags would recompile every dependency.
+  # Cargo takes its compiler flags from the current directory. The release's own flags would recompile every dependency.
   cd "$top" || return
   cargo build --manifest-path "$build/source/Cargo.toml" --target-dir "$target" --locked --workspace \
     --profile released "${released_profile[@]/#/--config=profile.released.}" "${programs[@]/#/--bin=}" || return
@@ -52,14 +46,11 @@ build_release() (
   rm -rf "$build"
 )
 
-# released_programs: builds the releases that are missing, and prints the directory that has a subdirectory of programs
-# for each release. If a release cannot be built, it says why, prints nothing and fails.
+# released_programs: builds the previous release if it is missing, and prints the directory that has its programs in a
+# subdirectory. If it cannot be built, this says why, prints nothing and fails.
 released_programs() {
-  local dir=$target_dir-released release words
+  local dir=$target_dir-released
   mkdir -p "$dir" || return
-  for release in "${releases[@]}"; do
-    read -ra words <<<"$release"
-    build_release "$dir" "${words[@]}" >&2 || return
-  done
+  build_release "$dir" >&2 || return
   printf '%s\n' "$dir"
 }

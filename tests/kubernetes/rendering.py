@@ -2,7 +2,7 @@
 
 import unittest
 
-from released_values import SECTIONS, Refused, container, pod, render, secrets, words
+from value_effects import SECTIONS, Refused, container, pod, render, secrets, words
 
 
 class Rendering(unittest.TestCase):

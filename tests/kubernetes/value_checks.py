@@ -11,7 +11,7 @@ import unittest
 from http.server import ThreadingHTTPServer
 
 import yaml
-from released_values import CHART, FourChunkservers, Refused, render, words
+from value_effects import CHART, FourChunkservers, Refused, render, words
 
 TOP = CHART.parents[2]
 MISTAKES = [

@@ -22,7 +22,8 @@ use serde_json::{Map, Value, json};
 
 use crate::cluster::{Cluster, fs_path};
 use crate::json::{query_json, text};
-use crate::sample::{level2, level3};
+use crate::released::{Release, V0_4_0};
+use crate::sample::{level2, level3, level4};
 use crate::{content, seconds};
 
 /// All of it.
@@ -32,6 +33,16 @@ use crate::{content, seconds};
 #[must_use]
 #[track_caller]
 pub fn all(cluster: &Cluster) -> Value {
+    of_release(cluster, V0_4_0)
+}
+
+/// Returns the parts that the catalogue of `release` has.
+///
+/// # Panics
+/// As [`all`].
+#[must_use]
+#[track_caller]
+pub fn of_release(cluster: &Cluster, release: Release) -> Value {
     let listed = query_json(cluster, &["snapshot", "list"]);
     let listed = listed["snapshots"].as_array().expect("snapshots are a list").iter();
     let (mut snapshots, scheduled): (Vec<_>, _) = listed.cloned().partition(|snapshot| snapshot["expires"].is_null());
@@ -56,7 +67,7 @@ pub fn all(cluster: &Cluster) -> Value {
         "servers": each(servers, &["id", "name", "rack", "condition"]),
         "balance": { "runs": balance },
     });
-    let level = cluster.status().level;
+    let level = release.level;
     if level >= level2::LEVEL {
         all["events"] = events(cluster);
         all["muted"] = muted(cluster);
@@ -64,7 +75,7 @@ pub fn all(cluster: &Cluster) -> Value {
     if level >= level3::LEVEL {
         all["administration"] = administration::all(cluster);
     }
-    if level >= gabion_protocol::Feature::Versions.level() {
+    if level >= level4::LEVEL {
         all["protection"] = protection::all(cluster, &all["tree"], scheduled);
     }
     if all["tree"].get("/s3").is_some() {

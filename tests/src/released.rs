@@ -16,10 +16,10 @@ use crate::command::Tool;
 use crate::skip::skip;
 use crate::{Cluster, DEADLINE, seconds, until};
 
-/// A commit whose programs, scripts and data must keep working. `ops/lib/released.sh` lists the same commits.
+/// A release whose stored data must open.
 #[derive(Debug, Clone, Copy)]
 pub struct Release {
-    /// The abbreviated commit, which also names the directories of its programs and of its data.
+    /// The abbreviated commit, which also names the directory of its data.
     pub name: &'static str,
     /// The highest feature level that it knows.
     pub level: u32,
@@ -51,25 +51,25 @@ pub const V0_4_0: Release = Release {
     level: 5,
 };
 
-/// The environment variable that names a directory with one subdirectory of programs for each release.
+/// The environment variable that names the directory into which `ops/lib/released.sh` builds the previous release.
 const PROGRAMS: &str = "GABION_TEST_RELEASED";
 
-impl Release {
-    /// Returns the directory of the release's programs. If there is none, it reports the calling test as skipped.
-    #[must_use]
-    pub fn programs(self) -> Option<PathBuf> {
-        let dir = std::env::var_os(PROGRAMS).map(|all| Path::new(&all).join(self.name));
-        let dir = dir.filter(|dir| dir.is_dir());
-        if dir.is_none() {
-            let why = format!(
-                "{PROGRAMS} has no programs of {}; ops/test upgrade builds them",
-                self.name
-            );
-            skip(std::thread::current().name().unwrap_or("upgrade"), &why);
-        }
-        dir
+/// Returns the directory of the previous release's programs. If there is none, it reports the calling test as skipped.
+#[must_use]
+pub fn previous_programs() -> Option<PathBuf> {
+    let dir = std::env::var_os(PROGRAMS).map(|all| Path::new(&all).join(V0_4_0.name));
+    let dir = dir.filter(|dir| dir.is_dir());
+    if dir.is_none() {
+        let why = format!(
+            "{PROGRAMS} has no programs of {}; ops/test upgrade builds them",
+            V0_4_0.name
+        );
+        skip(std::thread::current().name().unwrap_or("upgrade"), &why);
     }
+    dir
+}
 
+impl Release {
     /// Returns the directory of the data that the release wrote, relative to the package, where Cargo runs tests.
     #[must_use]
     pub fn data(self) -> PathBuf {

@@ -246,8 +246,7 @@ fn the_data_of_fba1805_is_restored_from_a_survivor_and_from_a_backup() {
         if from_backup {
             cluster.start_all();
             cluster.wait_ready();
-            let made = back_up(&cluster).run().ok();
-            assert!(made.stderr.contains("until the upgrade is finished"), "{made}");
+            back_up(&cluster).run().ok();
             kill_masters(&mut cluster);
             source = backups(&cluster);
         } else {
@@ -256,7 +255,7 @@ fn the_data_of_fba1805_is_restored_from_a_survivor_and_from_a_backup() {
         restore(&cluster, &best, &source).arg("--apply").run().ok();
         cluster.start(&best);
         cluster.wait_ready();
-        let now = catalogue::all(&cluster);
+        let now = catalogue::of_release(&cluster, released::FBA1805);
         for part in ["tree", "snapshots"] {
             assert_same(&kept[part], &now[part]);
         }

@@ -5,74 +5,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use gabion_protocol::tls::TlsMode;
 use gabion_tests::cluster::Access;
 use gabion_tests::mount::{self, Mount};
-use gabion_tests::released::FBA1805;
 use gabion_tests::s3::Gateway;
 use gabion_tests::scaled;
 
 use super::*;
-
-#[test]
-fn a_released_client_reads_throughout() {
-    let Some(programs) = FBA1805.programs() else {
-        return;
-    };
-    // That release has no TLS.
-    let mut cluster = plan(5).plain().short_tokens().start();
-    let chunk = scaled(3, 24) * MIB;
-    let files = [upload_with(
-        &cluster,
-        "/cold/file",
-        2 * chunk - 9,
-        &["--chunk-size", &chunk.to_string()],
-    )];
-    let access = cluster.access();
-    let read = || {
-        let cat = access.tool(&programs.join("gabion")).args(["cat", "/cold/file"]);
-        assert!(
-            cat.run().ok().stdout == files[0].1,
-            "the released client has read wrong bytes"
-        );
-    };
-    let reading_during = |change: &dyn Fn()| {
-        let is_done = AtomicBool::new(false);
-        std::thread::scope(|scope| {
-            scope.spawn(|| {
-                let began = std::time::Instant::now();
-                while !is_done.load(Ordering::Relaxed) && began.elapsed() < DEADLINE {
-                    read();
-                }
-            });
-            change();
-            is_done.store(true, Ordering::Relaxed);
-        });
-    };
-    let encode = || {
-        set_policy(&cluster, "/cold", "3+2");
-        await_encoded(&cluster, &files);
-        await_stored(&cluster, 10);
-    };
-    reading_during(&encode);
-    reading_during(&|| {
-        run(&cluster, "ec clear /cold").ok();
-        run(&cluster, "ec decode -R /cold").ok();
-        await_stored(&cluster, 6);
-    });
-    encode();
-    let operator = Access {
-        key_file: cluster.path().join("operator.key"),
-        ..cluster.access()
-    };
-    operator
-        .tool(&programs.join("gabion-verify"))
-        .arg("replicas")
-        .run()
-        .ok();
-
-    let holders = servers(&cluster, "/cold/file");
-    cluster.kill(&holders[0]);
-    cluster.pause(&holders[1]);
-    read();
-}
 
 #[test]
 fn a_confined_key_reads_a_degraded_file_over_tls() {

@@ -355,7 +355,7 @@ fn a_cluster_of_fba1805_moves_without_an_upgrade() {
     await_recorded(&cluster);
 
     assert_eq!(cluster.status().level, gabion_protocol::hello::LEVEL_MIN);
-    assert_same(&kept["tree"], &catalogue::all(&cluster)["tree"]);
+    assert_same(&kept["tree"], &catalogue::tree(&cluster, "/"));
     cluster
         .gabion()
         .args(["upload", "--replicas", "2", "-", "/after"])

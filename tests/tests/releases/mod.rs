@@ -1,4 +1,4 @@
-//! The data, programs and scripts of earlier releases keep working.
+//! The data of every release opens, and the previous release works beside this one.
 
 pub(crate) mod levels;
 pub(crate) mod programs;

@@ -1,6 +1,5 @@
 //! Nothing is anonymous unless both the operator and the bucket allow it.
 
-use gabion_tests::released::FBA1805;
 use gabion_tests::s3::{Gateway, Request};
 use gabion_tests::{Cluster, KIB, content};
 
@@ -162,47 +161,4 @@ fn names_never_become_markup() {
         get(&s3, "/data/%3Cscript%3E").header("content-type"),
         "application/octet-stream"
     );
-}
-
-#[test]
-fn a_released_gateway_allows_no_more_and_leaves_no_settings_behind() {
-    let Some(programs) = FBA1805.programs() else {
-        return;
-    };
-    let cluster = Cluster::plan().masters(1).plain().start();
-    let s3 = Gateway::start(&cluster, &OPEN);
-    let old = Gateway::start_program(&cluster, &programs.join("gabion-s3"), &[]);
-    s3.create_bucket("data");
-    let ann = &s3.add_key(&["ann", "--policy-only"]);
-    publish(s3.request("PUT", "/data/acl").body("x")).ok();
-    put_policy(&s3, &[statement("Allow", "*", &["GetObject"], "/k")]).ok();
-    put(&old, "/data/k", "public");
-
-    assert_eq!(get(&old, "/").all("Name"), ["data"]);
-    assert_eq!(get(&old, "/data").all("Key"), ["acl", "k"]);
-    anonymous(&old, "/data/k").fails(403, "AccessDenied");
-    old.request("GET", "/data/k").key(ann).fails(403, "InvalidAccessKeyId");
-    old.request("DELETE", "/data?policy").fails(501, "NotImplemented");
-    copy(&old, "data/acl", "/data/copy").ok();
-    copy(&old, "data/acl", "/data/acl")
-        .header("x-amz-metadata-directive", "REPLACE")
-        .ok();
-    for key in ["acl", "copy"] {
-        anonymous(&s3, &format!("/data/{key}")).fails(403, "AccessDenied");
-    }
-
-    // The new gateway has just read the policy, and the old one does not wait for it to forget.
-    begin_upload(&old, "/data/k");
-    delete_many(&old, &["acl", "copy"]).ok();
-    anonymous(&s3, "/data/k").ok();
-    for (method, target) in [
-        ("DELETE", "/data/k"),
-        ("DELETE", "/data"),
-        ("PUT", "/data"),
-        ("PUT", "/data/k"),
-    ] {
-        old.request(method, target).ok();
-    }
-    anonymous(&s3, "/data/k").fails(403, "AccessDenied");
-    s3.request("GET", "/data?policy").fails(404, "NoSuchBucketPolicy");
 }

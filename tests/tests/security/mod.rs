@@ -11,7 +11,6 @@ mod keys;
 mod modified_client;
 mod mount;
 mod procedures;
-mod released;
 mod restores;
 mod roots;
 mod tls;

@@ -8,7 +8,6 @@ use std::path::Path;
 use gabion_protocol::tls::{TlsMode, TlsSetting};
 use gabion_tests::command::Tool;
 use gabion_tests::load::Load;
-use gabion_tests::released::{E3B02CA, FBA1805, finish_upgrade};
 use gabion_tests::skip::{missing, skip};
 use gabion_tests::{Cluster, DEADLINE, MIB, content, scaled, until};
 use rustix::process::Signal;
@@ -146,87 +145,6 @@ fn servers_remember_the_mode_while_no_leader_exists() {
 
     cluster.start("m2");
     assert!(asks_for_tls(&cluster, "m2"));
-}
-
-#[test]
-fn released_programs_work_until_tls_is_required() {
-    let (Some(first), Some(second)) = (E3B02CA.programs(), FBA1805.programs()) else {
-        return;
-    };
-    let cluster = Cluster::plan().tls(TlsMode::Off).start();
-    let released = |dir: &Path| cluster.access().tool(&dir.join("gabion"));
-    let bytes = content::bytes(2, 2 * MIB);
-    for (round, mode) in [TlsMode::Off, TlsMode::Prefer, TlsMode::Require, TlsMode::Prefer]
-        .into_iter()
-        .enumerate()
-    {
-        set_mode(&cluster, mode);
-        if round > 0 {
-            await_stored(&cluster, mode);
-        }
-        for (release, dir) in [&first, &second].into_iter().enumerate() {
-            if mode == TlsMode::Require {
-                let refused = released(dir).args(["ls", "/"]).run();
-                refused.fails(1, &["requires TLS", "upgrade this program"]);
-            } else {
-                round_trip(|| released(dir), &format!("/{round}-{release}"), &bytes);
-            }
-        }
-    }
-    let status = tls(&cluster, &["status", "-o", "json"]).run().ok().json();
-    let oldest = &status["plain_keys"][0];
-    assert_eq!(
-        (&oldest["role"], &oldest["level"]),
-        (&"client".into(), &1.into()),
-        "{status}"
-    );
-    let refused = tls(&cluster, &["require", "--apply"]).run();
-    refused.fails(4, &[oldest["name"].as_str().unwrap(), "--force"]);
-    assert_eq!(mode(&cluster), "prefer");
-}
-
-#[test]
-fn an_upgraded_cluster_stays_plain_until_the_operator_says_otherwise() {
-    let Some(released) = FBA1805.programs() else {
-        return;
-    };
-    let mut cluster = Cluster::plan().programs(&released).start();
-    round_trip(|| cluster.gabion(), "/old", b"old");
-    cluster.use_programs(None);
-    let restart = |cluster: &mut Cluster, names: Vec<String>| {
-        for name in names {
-            cluster.stop(&name);
-            cluster.start(&name);
-            cluster.wait_ready();
-        }
-    };
-    let (masters, chunkservers) = (cluster.masters(), cluster.chunkservers());
-    restart(&mut cluster, masters);
-    let refused = tls(&cluster, &["require", "--force", "--apply"]).run();
-    refused.fails(4, &["without TLS", "c1", "c2", "c3"]);
-    let insisting = cluster
-        .gabion()
-        .env("GABION_TLS", "require")
-        .args(["--wait", "2s", "cat", "/old"])
-        .run();
-    assert!(insisting.code() != 0 && insisting.stdout.is_empty(), "{insisting}");
-    restart(&mut cluster, chunkservers);
-    until("only the level is in the way", DEADLINE, || {
-        let refused = tls(&cluster, &["prefer", "--apply"]).run();
-        refused
-            .unlike(1, &["WRONG_VERSION", "upgrade status"])
-            .is_none()
-            .then_some(())
-    });
-    finish_upgrade(&cluster);
-    assert_eq!(mode(&cluster), "off");
-    assert!(!asks_for_tls(&cluster, "m1"));
-    for name in servers(&cluster) {
-        assert!(!cluster.node(&name).dir.join(TlsSetting::FILE).exists(), "{name}");
-    }
-    set_mode(&cluster, TlsMode::Prefer);
-    await_stored(&cluster, TlsMode::Prefer);
-    assert_eq!(cluster.gabion().args(["cat", "/old"]).run().ok().text(), "old");
 }
 
 /// Captures the traffic on the cluster's own ports while a client stores and reads files that have `name` in their names and

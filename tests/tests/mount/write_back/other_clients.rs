@@ -1,7 +1,6 @@
 //! What other clients see of a delegated directory.
 
 use gabion_tests::mount::Mount;
-use gabion_tests::released::FBA1805;
 use gabion_tests::{DEADLINE, until};
 
 use super::{mount, program_in_delegation, small_cluster, small_plan};
@@ -49,27 +48,6 @@ fn every_kind_of_request_sees_what_was_closed() {
         program_in_delegation(&cluster, &mount, &number.to_string());
         mount.run(&format!("d=/{number}; echo -n closed > .$d/f; {check}"));
     }
-}
-
-#[test]
-fn a_released_client_waits_for_the_queue() {
-    needs!();
-    let Some(programs) = FBA1805.programs() else { return };
-    let mut cluster = small_plan().plain().start();
-    let mount = mount(&cluster);
-    let mut program = program_in_delegation(&cluster, &mount, "d");
-    cluster.pause("c1");
-    program.run("Path('f').write_text('closed')");
-    let reader = cluster
-        .access()
-        .tool(&programs.join("gabion"))
-        .args(["cat", "/d/f"])
-        .start();
-    // The masters hold a request for a second, and then tell the client to try again.
-    let impatient = cluster.gabion().args(["--wait", "2s", "stat", "/d/f"]).run();
-    assert!(impatient.stderr.contains("write-back"), "{impatient}");
-    cluster.resume("c1");
-    assert_eq!(reader.wait().ok().text(), "closed");
 }
 
 #[test]

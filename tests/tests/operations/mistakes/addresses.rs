@@ -1,7 +1,6 @@
 //! Servers advertise addresses at which clients cannot reach them.
 
 use gabion_tests::proxy::Valve;
-use gabion_tests::released::FBA1805;
 use gabion_tests::{Cluster, DEADLINE, until};
 
 use super::{admin, assert_mentions, assert_readable, await_healthy, quick_to_suspect, upload};
@@ -72,20 +71,6 @@ fn an_unreachable_client_address_of_a_master_is_named() {
     // A stopped master is reported as down, and only as that.
     cluster.kill("m3");
     cluster.await_no_finding("ADDRESS_UNREACHABLE");
-}
-
-#[test]
-fn a_released_client_shows_a_finding_that_it_does_not_know() {
-    let Some(programs) = FBA1805.programs() else { return };
-    let mut cluster = Cluster::plan().plain().masters(1).prepare();
-    let address = start_with_closed_port(&mut cluster, "c1");
-    cluster.await_finding("ADDRESS_UNREACHABLE", 5);
-    cluster.use_programs(Some(&programs));
-    let health = admin(&cluster, "health");
-    assert_eq!(health.code(), 1, "{health}");
-    assert!(health.text().contains(&format!(
-        "error ADDRESS_UNREACHABLE: 1 server unreachable: c1 at {address}"
-    )));
 }
 
 #[test]

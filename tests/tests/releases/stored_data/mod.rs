@@ -9,6 +9,7 @@ mod recovery;
 
 use std::collections::BTreeMap;
 
+use gabion_protocol::hello::LEVEL_MIN;
 use gabion_tests::catalogue::{self, assert_same};
 use gabion_tests::released::{self, Release};
 use gabion_tests::sample::{self, level2, level3, level4, level5};
@@ -73,7 +74,7 @@ fn open(release: Release, finish: Finish) {
     if release.level >= level3::LEVEL {
         assert_crash_lost_nothing(&cluster);
     }
-    assert_same(&kept, &catalogue::all(&cluster));
+    assert_same(&kept, &catalogue::of_release(&cluster, release));
     assert_attributes_are_printed(&cluster, &kept);
     // The master that was killed has replayed its log, and the same commands must have produced the same rows.
     cluster.assert_clean();
@@ -104,17 +105,17 @@ fn open(release: Release, finish: Finish) {
         }
     }
     cluster.await_whole(DEADLINE);
-    let mut now = catalogue::all(&cluster);
+    let mut now = catalogue::of_release(&cluster, release);
     // The mute ends with its finding, at the leader's next check.
     now.as_object_mut().unwrap().remove("muted");
     if finish == Finish::AfterWork {
-        assert_eq!(cluster.status().level, release.level, "only an operator raises it");
+        assert_eq!(cluster.status().level, LEVEL_MIN, "only an operator raises it further");
         released::finish_upgrade(&cluster);
     }
     cluster.kill_all();
     cluster.start_all();
     cluster.wait_ready();
-    assert_same(&now, &catalogue::all(&cluster));
+    assert_same(&now, &catalogue::of_release(&cluster, release));
     cluster.await_whole(DEADLINE);
     cluster.assert_clean();
     if release.level >= level2::LEVEL && finish == Finish::AfterWork {

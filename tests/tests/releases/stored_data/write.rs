@@ -5,7 +5,7 @@
 //! ops/cargo run --profile trial --example write-released -- NAME [PROGRAMS]
 //! ```
 //!
-//! NAME becomes a directory beside this file, which you commit. Then add tests for it to `stored_data` and `upgrade`.
+//! NAME becomes a directory beside this file, which you commit. Then add a test for it to `stored_data`.
 //! PROGRAMS is the directory of the release's programs, by default those of this build. You must be root, and able to mount.
 
 #![allow(clippy::unwrap_used, reason = "it ends where something fails, and says where")]

@@ -1,4 +1,4 @@
-//! Clients of an earlier release that keep working while the cluster is upgraded. Every operation must succeed.
+//! Clients of the previous release that keep working while the cluster is upgraded. Every operation must succeed.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -207,9 +207,8 @@ pub(super) fn remove_mirror(cluster: &Cluster) {
 
 /// Returns the standard output of a command that must have succeeded.
 fn output_of(outcome: Outcome) -> Vec<u8> {
-    // A write with two of three replicas is not a failure. The first release calls replicas "copies".
-    let said_fewer = |said: &str| said.contains("fewer replicas") || said.contains("fewer copies");
-    let is_fine = outcome.code() == 0 || (outcome.code() == 8 && said_fewer(&outcome.stderr));
+    // A write with two of three replicas is not a failure.
+    let is_fine = outcome.code() == 0 || (outcome.code() == 8 && outcome.stderr.contains("fewer replicas"));
     assert!(is_fine, "{outcome}");
     outcome.stdout
 }

@@ -1,13 +1,15 @@
-//! A mount is upgraded while a program uses it, and its keeper still runs the release.
+//! A mount is upgraded while a program uses it, and its keeper still runs the previous release.
 
 use gabion_tests::mount::{self, Mount};
-use gabion_tests::released::V0_3_0;
+use gabion_tests::released;
 use gabion_tests::{Cluster, DEADLINE, until};
 use rustix::process::Signal;
 
 #[test]
-fn from_887636e() {
-    let Some(old_programs) = V0_3_0.programs() else { return };
+fn a_mount_is_handed_over_in_both_directions() {
+    let Some(old_programs) = released::previous_programs() else {
+        return;
+    };
     if !mount::is_possible(&[]) || !mount::has_kernel((6, 9)) {
         return;
     }

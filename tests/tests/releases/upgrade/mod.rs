@@ -1,6 +1,6 @@
-//! A cluster of each earlier release is upgraded one process at a time, rolled back and upgraded again, while clients work.
+//! A cluster of the previous release is upgraded one process at a time, rolled back and upgraded again, while clients work.
 //!
-//! `ops/test upgrade` builds the programs of the releases. Without them, these tests are skipped.
+//! `ops/test upgrade` builds its programs. Without them, these tests are skipped.
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
@@ -12,20 +12,20 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clients::OldClient;
-use gabion_protocol::hello::LEVEL_MAX;
+use gabion_protocol::hello::{LEVEL_MAX, LEVEL_MIN};
 use gabion_tests::catalogue::{self, assert_same, bucket_access};
 use gabion_tests::cluster::fs_path;
 use gabion_tests::load::{Load, connect};
-use gabion_tests::released::{self, Release};
+use gabion_tests::released;
 use gabion_tests::sample::{self, level2, level3, level4, level5};
 use gabion_tests::{Cluster, DEADLINE, mount, seconds, until};
 use serde_json::Value;
 
 /// Frequent snapshots and a short log, so that a master that was away needs a snapshot.
 const SHORT_LOG: &str = "[raft]\nsnapshot_every = 1000\nkeep_log = 20\n";
-/// Keeps a busy machine from causing elections. The first release does not have this setting.
+/// Keeps a busy machine from causing elections.
 const SLOW_HEARTBEAT: &str = "[raft]\nheartbeat = \"500ms\"\n";
-/// How far a snapshot must be ahead of a log entry before masters drop that entry. The masters of all releases keep
+/// How far a snapshot must be ahead of a log entry before masters drop that entry. The masters of both releases keep
 /// `keep_log` entries, and wait until they can drop up to 4096 at a time.
 const DROPPED_AFTER: u64 = 20 + 4096 + 1;
 
@@ -43,83 +43,46 @@ struct Upgrade {
     old_clients: Vec<OldClient>,
     load: Load,
     cluster: Cluster,
-    release: Release,
     old_programs: PathBuf,
     /// The servers that run the programs under test.
     upgraded: BTreeSet<String>,
 }
 
-#[test]
-fn from_bdd8c749() {
-    upgrade_from(released::V0_4_0);
-}
-
-#[test]
-fn from_887636e() {
-    upgrade_from(released::V0_3_0);
-}
-
-#[test]
-fn from_afcdb17() {
-    upgrade_from(released::AFCDB17);
-}
-
-#[test]
-fn from_fba1805() {
-    upgrade_from(released::FBA1805);
-}
-
-#[test]
-fn from_e3b02ca() {
-    upgrade_from(released::E3B02CA);
-}
-
 /// Old and new clients work all the time and see no failure. Old and new masters take turns as leader, and each kind
 /// sends a snapshot to the other. The masters' states are equal after each step, and the stored data stays as it was.
-fn upgrade_from(release: Release) {
-    let Some(old_programs) = release.programs() else { return };
+#[test]
+fn a_rolling_upgrade_goes_unnoticed() {
+    let Some(old_programs) = released::previous_programs() else {
+        return;
+    };
     // The fourth chunkserver lets writes have three replicas while one server is being replaced.
     let plan = Cluster::plan().chunkservers(4).programs(&old_programs);
-    let has_level_2 = release.level >= level2::LEVEL;
-    let heartbeat = if has_level_2 { SLOW_HEARTBEAT } else { "" };
-    let cluster = plan.master_tables(SHORT_LOG).master_tables(heartbeat).start();
-    let has_mount = has_level_2 && mount::is_possible(&["fallocate"]);
+    let cluster = plan.master_tables(SHORT_LOG).master_tables(SLOW_HEARTBEAT).start();
+    let has_mount = mount::is_possible(&["fallocate"]);
     sample::fill(&cluster);
-    if has_level_2 {
-        level2::fill(&cluster);
-    }
+    level2::fill(&cluster);
     if has_mount {
         level2::fill_through_mount(&cluster);
     }
-    let has_level_3 = release.level >= level3::LEVEL;
-    if has_level_3 {
-        level3::fill(&cluster);
-    }
-    if has_level_3 && has_mount {
+    level3::fill(&cluster);
+    if has_mount {
         level3::mounts::fill(&cluster);
     }
     // The peer is never upgraded, so its mirrors end up connecting two releases.
-    let peer = (release.level >= level4::LEVEL).then(|| Cluster::plan().masters(1).programs(&old_programs).start());
-    if let Some(peer) = &peer {
-        level4::fill(&cluster, peer);
-    }
-    let level_5_peer = peer.as_ref().filter(|_| release.level >= level5::LEVEL);
-    if let Some(peer) = level_5_peer {
-        level5::fill(&cluster, peer);
-    }
+    let peer = Cluster::plan().masters(1).programs(&old_programs).start();
+    level4::fill(&cluster, &peer);
+    level5::fill(&cluster, &peer);
     sample::settle(&cluster);
     let kept = catalogue::all(&cluster);
 
-    let mut old_clients = vec![OldClient::command_line(&cluster)];
-    old_clients.extend(has_level_2.then(|| OldClient::gateway(&cluster)));
+    let mut old_clients = vec![OldClient::command_line(&cluster), OldClient::gateway(&cluster)];
     old_clients.extend(has_mount.then(|| OldClient::mount(&cluster)));
-    old_clients.extend((has_level_3 && has_mount).then(|| OldClient::write_back_mount(&cluster)));
-    old_clients.extend(peer.as_ref().map(|peer| OldClient::mirror(&cluster, peer)));
+    old_clients.extend(has_mount.then(|| OldClient::write_back_mount(&cluster)));
+    old_clients.push(OldClient::mirror(&cluster, &peer));
     let mut upgrade = Upgrade {
         old_clients,
         load: Load::start(&cluster, 1),
         cluster,
-        release,
         old_programs,
         upgraded: BTreeSet::new(),
     };
@@ -134,46 +97,23 @@ fn upgrade_from(release: Release) {
     drop(upgrade.old_clients);
     let cluster = upgrade.cluster;
     upgrade.load.stop().assert_unnoticed(&cluster);
-    if peer.is_some() {
-        clients::remove_mirror(&cluster);
-    }
+    clients::remove_mirror(&cluster);
     let remove = cluster.gabion().args(["rm", "-r", "-f", "--now", "/load"]);
     remove.args(clients::DIRECTORIES).run().ok();
-    let mut now = catalogue::all(&cluster);
-    if release.level < level4::LEVEL {
-        remove_markers(&mut now);
-    }
-    assert_same(&kept, &now);
+    assert_same(&kept, &catalogue::all(&cluster));
     sample::resume(&cluster);
-    if has_level_2 {
-        level2::use_objects(&cluster);
-    }
+    level2::use_objects(&cluster);
     if has_mount {
         level2::use_mount(&cluster);
     }
-    if has_level_3 {
-        level3::use_all(&cluster);
-    }
-    if has_level_3 && has_mount {
+    level3::use_all(&cluster);
+    if has_mount {
         level3::mounts::use_files(&cluster);
     }
-    if let Some(peer) = &peer {
-        level4::use_all(&cluster, peer);
-    }
-    if let Some(peer) = level_5_peer {
-        level5::use_all(&cluster, peer);
-    }
+    level4::use_all(&cluster, &peer);
+    level5::use_all(&cluster, &peer);
     cluster.await_whole(DEADLINE);
     cluster.assert_clean();
-}
-
-/// Removes the attributes with which a gateway marks the keys and settings that it has recorded, from feature level 4 on.
-fn remove_markers(catalogue: &mut Value) {
-    for entry in catalogue["tree"].as_object_mut().unwrap().values_mut() {
-        if let Some(attributes) = entry.get_mut("attributes").and_then(Value::as_array_mut) {
-            attributes.retain(|attribute| !attribute["name"].as_str().unwrap().starts_with("recorded."));
-        }
-    }
 }
 
 impl Upgrade {
@@ -209,7 +149,7 @@ impl Upgrade {
         self.replace_next();
         assert_eq!(self.next_step()["action"], "finish");
         self.await_versions();
-        assert_eq!(self.cluster.status().level, self.release.level);
+        assert_eq!(self.cluster.status().level, LEVEL_MIN);
         released::finish_upgrade(&self.cluster);
         self.await_work();
     }
@@ -263,7 +203,7 @@ impl Upgrade {
 
     /// A new gateway allows and denies what the release did, and so does an old gateway that starts after it.
     fn gateways_agree(&mut self, kept: &Value) {
-        let Some(kept) = kept.get("bucket_access") else { return };
+        let kept = &kept["bucket_access"];
         assert_same(kept, &bucket_access::all(&self.cluster));
         self.with_old_programs(|cluster| assert_same(kept, &bucket_access::all(cluster)));
     }
@@ -291,35 +231,31 @@ impl Upgrade {
             }
             cluster.assert_masters_agree();
         });
-        if self.release.level >= level2::LEVEL {
-            self.with_old_programs(|cluster| {
-                let admin = |line: &str| cluster.operator().arg("admin").args(line.split(' ')).run();
-                assert_eq!(admin("upgrade status -o json").ok().json()["level"], LEVEL_MAX);
-                admin("upgrade status").ok();
-                admin("events").ok();
-                // The exit code depends on the findings of the moment.
-                assert!(admin("health -o json").json()["findings"].is_array());
-            });
-        }
-        if self.release.level >= level3::LEVEL {
-            self.with_old_programs(|cluster| {
-                let admin = |line: &str| cluster.operator().arg("admin").args(line.split(' '));
-                for line in [
-                    "key list",
-                    "audit",
-                    "config list",
-                    "tls status",
-                    "root status",
-                    "holder list",
-                ] {
-                    admin(line).run().ok();
-                }
-                // A timer on a machine that is not upgraded yet keeps making backups.
-                admin("backup create").arg(cluster.scratch("backups")).run().ok();
-            });
-            let verify = self.cluster.verify().arg("backup");
-            verify.arg(self.cluster.scratch("backups")).run().ok();
-        }
+        self.with_old_programs(|cluster| {
+            let admin = |line: &str| cluster.operator().arg("admin").args(line.split(' ')).run();
+            assert_eq!(admin("upgrade status -o json").ok().json()["level"], LEVEL_MAX);
+            admin("upgrade status").ok();
+            admin("events").ok();
+            // The exit code depends on the findings of the moment.
+            assert!(admin("health -o json").json()["findings"].is_array());
+        });
+        self.with_old_programs(|cluster| {
+            let admin = |line: &str| cluster.operator().arg("admin").args(line.split(' '));
+            for line in [
+                "key list",
+                "audit",
+                "config list",
+                "tls status",
+                "root status",
+                "holder list",
+            ] {
+                admin(line).run().ok();
+            }
+            // A timer on a machine that is not upgraded yet keeps making backups.
+            admin("backup create").arg(cluster.scratch("backups")).run().ok();
+        });
+        let verify = self.cluster.verify().arg("backup");
+        verify.arg(self.cluster.scratch("backups")).run().ok();
     }
 
     /// After the upgrade is finished, an old master stops and an old chunkserver is refused. Neither harms its data.
@@ -333,9 +269,10 @@ impl Upgrade {
         let (has_succeeded, log) = self.cluster.wait_ended("m3", DEADLINE);
         let log = &log[logged..];
         assert!(!has_succeeded, "an old master must fail:\n{log}");
-        // The first release has no feature levels, and fails at the first row or log entry that it cannot read.
-        let names_the_reason = log.contains("feature level") || self.release.level < level2::LEVEL;
-        assert!(names_the_reason, "the old master failed for another reason:\n{log}");
+        assert!(
+            log.contains("feature level"),
+            "the old master failed for another reason:\n{log}"
+        );
         self.start("m3", Build::New);
 
         self.cluster.await_whole(DEADLINE);
@@ -343,11 +280,7 @@ impl Upgrade {
         let logged = self.log("c4").len();
         self.with_old_programs(|cluster| cluster.start("c4"));
         until("the old chunkserver is refused", DEADLINE, || {
-            // If it holds a replica with a hint, it stops at that record before it reaches a master.
-            let log = self.log("c4");
-            let reasons = ["WRONG_VERSION", "a record has version 2"];
-            let is_refused = reasons.iter().any(|reason| log[logged..].contains(reason));
-            is_refused.then_some(())
+            self.log("c4")[logged..].contains("WRONG_VERSION").then_some(())
         });
         self.await_work();
         // The server may keep trying, or give up.

@@ -1,44 +1,22 @@
-//! The upgrade procedure of `docs/operate/upgrade.md` works as written, from each release.
+//! The upgrade procedure of `docs/operate/upgrade.md` works as written.
 
 use gabion_protocol::hello::LEVEL_MAX;
 use gabion_tests::command::Tool;
-use gabion_tests::released::{self, Release};
+use gabion_tests::released;
 use gabion_tests::{Cluster, DEADLINE, until};
 
 use crate::operations::setup::commands;
-
-#[test]
-fn from_bdd8c749() {
-    follow_the_manual(released::V0_4_0);
-}
-
-#[test]
-fn from_887636e() {
-    follow_the_manual(released::V0_3_0);
-}
-
-#[test]
-fn from_afcdb17() {
-    follow_the_manual(released::AFCDB17);
-}
-
-#[test]
-fn from_fba1805() {
-    follow_the_manual(released::FBA1805);
-}
-
-#[test]
-fn from_e3b02ca() {
-    follow_the_manual(released::E3B02CA);
-}
 
 fn tool(cluster: &Cluster, command: &str) -> Tool {
     let words = command.strip_prefix("gabion ").unwrap().split(' ');
     cluster.operator().args(words)
 }
 
-fn follow_the_manual(release: Release) {
-    let Some(old_programs) = release.programs() else { return };
+#[test]
+fn the_manual_leads_through_an_upgrade() {
+    let Some(old_programs) = released::previous_programs() else {
+        return;
+    };
     // A stopped chunkserver must be noticed, which the harness's timeouts prevent.
     let plan = Cluster::plan().programs(&old_programs);
     let mut cluster = plan.master_tables("[timing]\nsuspect = \"3s\"").start();

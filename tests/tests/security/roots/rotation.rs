@@ -3,7 +3,6 @@
 use gabion_client::CreateOptions;
 use gabion_tests::cluster::fs_path;
 use gabion_tests::load::{Load, connect, put};
-use gabion_tests::released::{E3B02CA, FBA1805};
 use gabion_tests::{Cluster, DEADLINE, MIB, content, long, until};
 
 use super::{
@@ -183,24 +182,4 @@ fn a_master_that_is_added_midway_needs_both_root_keys() {
     with_old_key.args(["upload", "-", "/file"]).run_with(b"text").ok();
     try_to_retire(&cluster).ok();
     assert_content(&cluster, "/file", b"text");
-}
-
-#[test]
-fn released_clients_work_with_new_keys() {
-    let (Some(first), Some(second)) = (E3B02CA.programs(), FBA1805.programs()) else {
-        return;
-    };
-    let mut cluster = Cluster::plan().plain().masters(1).start();
-    prepare_retirement(&mut cluster);
-    try_to_retire(&cluster).ok();
-    for (number, programs) in [first, second].iter().enumerate() {
-        let (path, bytes) = (format!("/{number}"), content::bytes(3, MIB));
-        let gabion = || cluster.access().tool(&programs.join("gabion"));
-        gabion().args(["put", "-", &path]).run_with(&bytes).ok();
-        assert!(gabion().args(["cat", &path]).run().ok().stdout == bytes);
-        // They would issue keys that no master accepts.
-        let issue = gabion_tests::command::Tool::new(&programs.join("gabion-master")).directory(cluster.path());
-        let issue = issue.args("keys issue --root root.key --role client --id x --out x.key".split(' '));
-        assert_ne!(issue.run().code(), 0);
-    }
 }
