@@ -194,7 +194,7 @@ async fn remove_if_unused(client: &Client, directory: &FsPath, mut options: Chan
     let found = names.stat(directory, directory_filter()).await?;
     if !found.entry.is_directory()
         || found.entry.children > 0
-        || found.directory_use() != DirectoryUse::Implicit
+        || found.directory_use != DirectoryUse::Implicit
         || found.attribute(DIRECTORY_MARKER).is_some()
         || client.quota(directory).await?.own.limits != QuotaLimits::default()
         || Permissions::of(&found) != permissions_if_recreated(client, directory).await?

@@ -82,7 +82,7 @@ impl View {
             has_grown: false,
             is_contended: false,
             untold: None,
-            hole_bytes: known.hole_bytes(),
+            hole_bytes: known.hole_bytes,
             answer,
         }
     }
@@ -226,7 +226,7 @@ impl View {
             self.mark_stale(0);
         }
         if self.unstored.is_none() {
-            self.hole_bytes = answer.metadata.hole_bytes();
+            self.hole_bytes = answer.metadata.hole_bytes;
         }
         self.keeping_pages_true(|view| view.answer = answer);
     }

@@ -18,7 +18,7 @@ impl Filesystem {
         let known = context
             .leases
             .known(place.base)
-            .filter(Metadata::has_all_user_attributes);
+            .filter(|known| !known.omits_user_attributes);
         known.filter(|_| !is_queued && context.client.is_upgraded())
     }
 

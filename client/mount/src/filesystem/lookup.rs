@@ -117,7 +117,7 @@ impl Filesystem {
         }
         // A snapshot may be replaced by another of the same name. Its files notice that when they are opened, but only for one of
         // their names.
-        let has_links = !metadata.entry.is_directory() && metadata.posix().is_some_and(|posix| posix.links > 1);
+        let has_links = !metadata.entry.is_directory() && metadata.posix.is_some_and(|posix| posix.links > 1);
         let keeps_name = place.is_in_snapshot() && metadata.entry.target().is_none() && !has_links;
         let mut stat = self.learn(node, metadata, asked);
         if keeps_name {

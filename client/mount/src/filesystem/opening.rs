@@ -218,7 +218,7 @@ impl Filesystem {
         }
         self.context.owners.learn(std::slice::from_ref(&found)).await;
         let owners = self.context.owners.of(&found);
-        let is_regular = found.entry.is_file() && found.posix().is_none_or(|posix| posix.special.is_none());
+        let is_regular = found.entry.is_file() && found.posix.is_none_or(|posix| posix.special.is_none());
         // `fs.protected_regular` may forbid another user's file in a sticky directory.
         let is_plain = |above: Stat| above.metadata.entry.mode & STICKY == 0;
         let may_open = is_regular

@@ -34,7 +34,7 @@ impl Filesystem {
         let lookup = self.context.cache.recent_lookup(node)?;
         let metadata = lookup.found;
         // The mount does not track who has a directory or a FIFO open.
-        let is_tracked = !metadata.entry.is_directory() && metadata.posix().is_none_or(|posix| posix.special.is_none());
+        let is_tracked = !metadata.entry.is_directory() && metadata.posix.is_none_or(|posix| posix.special.is_none());
         if !is_tracked || self.handles.all().iter().any(|(_, handle)| handle.file.node == node) {
             return None;
         }

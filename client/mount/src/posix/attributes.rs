@@ -38,7 +38,7 @@ impl Stat {
     /// Returns the answer about a node that is not open.
     pub(crate) fn new(node: Node, metadata: impl Into<Arc<Metadata>>, lifetime: Duration) -> Self {
         let metadata = metadata.into();
-        let posix = metadata.posix();
+        let posix = metadata.posix;
         Self {
             node,
             lifetime,
@@ -47,7 +47,7 @@ impl Stat {
             special: posix.and_then(|posix| posix.special),
             times: Times::of(&metadata),
             accessed: posix.map(|posix| posix.accessed),
-            hole_bytes: metadata.hole_bytes(),
+            hole_bytes: metadata.hole_bytes,
             metadata,
         }
     }

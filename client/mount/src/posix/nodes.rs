@@ -236,7 +236,7 @@ impl Nodes {
             expected: Some((found.entry.ino, found.generation)),
             ..place.clone()
         });
-        let has_links = !found.entry.is_directory() && found.posix().is_some_and(|posix| posix.links > 1);
+        let has_links = !found.entry.is_directory() && found.posix.is_some_and(|posix| posix.links > 1);
         let identity = has_links.then(|| place.snapshot()).flatten();
         let identity = identity.map_or_else(|| Arc::clone(&place), Arc::new);
         let table = &mut *self.snapshots.lock();

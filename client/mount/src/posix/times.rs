@@ -48,7 +48,7 @@ pub(crate) struct Times {
 
 impl Times {
     pub(crate) fn of(metadata: &Metadata) -> Self {
-        let (modified, changed) = match metadata.posix() {
+        let (modified, changed) = match metadata.posix {
             Some(posix) => (posix.modified, posix.changed),
             None => (
                 FileTime::from_ms(metadata.entry.modified_ms),

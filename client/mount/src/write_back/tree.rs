@@ -380,7 +380,7 @@ impl Tree {
         };
         // Another name of the file could lie in a directory that is delegated to another mount.
         if found
-            .posix()
+            .posix
             .is_some_and(|stat| stat.links == 1 || found.entry.is_directory())
         {
             self.add_inode(Inode {

@@ -93,8 +93,9 @@ impl Stamps {
 
     /// Returns the revision since which `file` has been at its path; 0 below feature level 4. It must have been read with [`filter`].
     pub(crate) fn arrival(&self, file: &Metadata) -> u64 {
-        file.path_revisions()
-            .into_iter()
+        file.path_revisions
+            .iter()
+            .copied()
             .skip(self.root_depth)
             .max()
             .unwrap_or(0)

@@ -58,7 +58,7 @@ pub(crate) async fn remove(
         if found.attribute(DIRECTORY_MARKER).is_some() && *path != bucket.path {
             return Ok(Some(format!("{:?} exists", path.as_str())));
         }
-        if with_settings == WithSettings::Keep && found.directory_use() != DirectoryUse::Implicit {
+        if with_settings == WithSettings::Keep && found.directory_use != DirectoryUse::Implicit {
             return Ok(Some(format!(
                 "the directory {:?} was not created only for objects",
                 path.as_str()

@@ -376,7 +376,7 @@ impl Object {
             return Ok(false);
         }
         let found = self.bucket.names().stat(&self.path, AttributeFilter::for_stat()).await;
-        let posix = optional(found).map_err(from_cluster)?.and_then(|found| found.posix());
+        let posix = optional(found).map_err(from_cluster)?.and_then(|found| found.posix);
         Ok(posix.is_some_and(|posix| posix.special.is_some()))
     }
 

@@ -92,7 +92,7 @@ async fn separate(
 
 /// Returns whether the inspected object `found` is one of several hard links.
 pub(crate) fn has_other_names(found: &Metadata) -> bool {
-    found.entry.is_file() && found.posix().is_some_and(|posix| posix.links > 1)
+    found.entry.is_file() && found.posix.is_some_and(|posix| posix.links > 1)
 }
 
 /// Returns the changes that give a copy the attributes of `found`, except for its S3 ACL.

@@ -100,7 +100,7 @@ impl Details {
 
     /// Takes the attributes out of `found`, which must have been read with the [filter](Keep::filter) of `keep`.
     pub(crate) fn of_remote(found: &mut Metadata, keep: Keep) -> Self {
-        let (posix, namespaces) = (found.posix(), keep.namespaces(Namespaces::All));
+        let (posix, namespaces) = (found.posix, keep.namespaces(Namespaces::All));
         let nanos = posix.map_or(0, |posix| posix.modified.nanos());
         let modified = exact_time(found.entry.modified_ms, nanos, found.attribute(EXACT_TIME));
         let (entry, mut attributes) = (&found.entry, std::mem::take(&mut found.attributes));

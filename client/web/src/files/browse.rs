@@ -126,7 +126,7 @@ impl Files {
         let revisions = AttributeFilter::computed::<&str>(&[Computed::PathRevisions], []);
         let named = self.at(Ino::ROOT).stat(path, revisions).await?;
         match named
-            .path_revisions()
+            .path_revisions
             .into_iter()
             .max()
             .filter(|_| named.entry.ino == entry.entry.ino)

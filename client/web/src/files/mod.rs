@@ -153,7 +153,7 @@ pub(crate) fn beginning(path: &FsPath, depth: usize) -> FsPath {
 
 /// Whether `found` is a file with content, and not a FIFO, a socket or a device.
 pub(crate) fn is_regular(found: &Metadata) -> bool {
-    found.entry.is_file() && found.posix().is_none_or(|posix| posix.special.is_none())
+    found.entry.is_file() && found.posix.is_none_or(|posix| posix.special.is_none())
 }
 
 impl Files {

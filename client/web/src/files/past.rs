@@ -81,7 +81,7 @@ impl Files {
             let revisions = AttributeFilter::computed::<&str>(&[Computed::PathRevisions], []);
             let named = self.at(Ino::ROOT).stat(&above, revisions).await?;
             let has_stayed = named
-                .path_revisions()
+                .path_revisions
                 .into_iter()
                 .all(|arrival| arrival <= removed.id.removed);
             if has_stayed && named.entry.ino == parent.entry.ino {

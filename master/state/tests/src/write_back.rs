@@ -286,7 +286,7 @@ fn answer(rows: &dyn Rows, query: &Query) -> Option<Vec<String>> {
     let filter = AttributeFilter::for_stat();
     let describe = |found: gabion_protocol::messages::master::Metadata| {
         let links = found
-            .posix()
+            .posix
             .filter(|_| !found.entry.is_directory())
             .map(|stat| stat.links);
         format!(

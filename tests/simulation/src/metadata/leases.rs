@@ -217,7 +217,7 @@ async fn read(leases: &Leases) -> Result<(), Error> {
         .await?
         .expect("no lease hides a directory");
     let count = match fastrand::bool() {
-        true => names.posix().expect("the cluster counts links").links as usize - 2,
+        true => names.posix.expect("the cluster counts links").links as usize - 2,
         false => {
             let listed = leases
                 .list(names.entry.ino, &FsPath::root(), None, 100)

@@ -64,7 +64,7 @@ impl Kind {
     fn of(metadata: &Metadata) -> Self {
         if metadata.entry.is_directory() {
             Self::Directory
-        } else if metadata.posix().is_some_and(|posix| posix.special.is_some()) {
+        } else if metadata.posix.is_some_and(|posix| posix.special.is_some()) {
             Self::Special
         } else {
             Self::FileOrSymlink

@@ -76,7 +76,7 @@ impl OpenFile {
                 versioned: None,
                 quota,
             };
-            (demand, view.known().posix().is_some_and(|posix| posix.links > 1))
+            (demand, view.known().posix.is_some_and(|posix| posix.links > 1))
         };
         if let Some(write_back) = &context.write_back {
             let is_small = edit.length_after(self.length()) <= SMALL_CHUNK_BYTES;

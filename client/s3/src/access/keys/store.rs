@@ -70,7 +70,7 @@ impl KeyStore {
         }
         let filter = AttributeFilter::computed::<&str>(&[Computed::Posix, Computed::Revision], []);
         let root = self.names().stat(&self.root, filter).await?;
-        let added = if root.posix().is_some() {
+        let added = if root.posix.is_some() {
             // The directory and its first key appear together, so only one of several gateways creates a key.
             let (parents, mode) = (false, DirOptions::default().mode_number());
             let create = EditAction::CreateFile {

@@ -167,13 +167,13 @@ fn a_stamp_is_older_than_any_name_that_has_changed_since() {
         }
         let found = stat(&machine, "/d/f", &filter);
         let stamp = u64::from_be_bytes(found.attribute(STAMP).unwrap().try_into().unwrap());
-        let revisions = found.path_revisions();
+        let revisions = found.path_revisions;
         assert_eq!(
             Vec::from_iter(revisions.iter().map(|revision| *revision > stamp)),
             are_newer
         );
         let page = read::metadata::list(&machine.rows, &path("/d"), Some("e"), (1, usize::MAX), &filter);
-        assert_eq!(page.unwrap().entries[0].path_revisions(), revisions);
+        assert_eq!(page.unwrap().entries[0].path_revisions, revisions);
     }
     machine.check();
 }

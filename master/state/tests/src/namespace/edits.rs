@@ -130,7 +130,7 @@ impl World {
         let found = read::metadata::stat(&self.machine.rows, ROOT, &path(at), &filter).unwrap();
         // The tests write no zeros.
         let zeros = self.read(ROOT, at).into_iter().filter(|byte| *byte == 0).count();
-        (found.hole_bytes(), zeros as u64)
+        (found.hole_bytes, zeros as u64)
     }
 
     fn wait(&mut self, ms: u64) {
@@ -690,6 +690,6 @@ fn a_delegated_directory_has_no_stamp() {
         let mut rows = Batch::new(&machine.rows);
         rows.put(DelegationKey(ROOT).encode(), delegation.encode());
         let found = read::metadata::stat(&Stamped(&rows), ROOT, &path("/"), &AttributeFilter::for_stat());
-        assert_eq!(found.unwrap().entries_stamp(), expected);
+        assert_eq!(found.unwrap().entries_stamp, expected);
     }
 }

@@ -108,7 +108,7 @@ impl World {
     }
 
     fn posix(&self, at: &str) -> PosixStat {
-        self.stat(Ino::ROOT, at).unwrap().posix().unwrap()
+        self.stat(Ino::ROOT, at).unwrap().posix.unwrap()
     }
 
     fn read(&self, base: Ino, at: &str) -> Vec<u8> {

@@ -25,7 +25,7 @@ impl World {
             let above = self.stat(ROOT, &whole).unwrap().entry.ino;
             let page = read::metadata::list(&self.machine.rows, &path(&whole), None, (1000, usize::MAX), &filter);
             for found in page.unwrap().entries {
-                let (at, posix) = (format!("{directory}/{}", found.entry.name), found.posix().unwrap());
+                let (at, posix) = (format!("{directory}/{}", found.entry.name), found.posix.unwrap());
                 assert_eq!(found.parent, Some(above));
                 assert_eq!(self.stat(ROOT, &format!("/{top}{at}")).as_ref(), Some(&found));
                 let kind = match posix.special {
@@ -402,7 +402,7 @@ impl Model {
             assert_eq!(again, Some(found));
         }
         for file in self.tree.kept.iter().filter(|file| !self.tree.is_live(**file)) {
-            assert_eq!(self.world.stat(*file, "/").unwrap().posix().unwrap().links, 0);
+            assert_eq!(self.world.stat(*file, "/").unwrap().posix.unwrap().links, 0);
             if let Kind::File(bytes) = &self.tree.nodes[file].kind {
                 assert_eq!(self.world.read(*file, "/"), *bytes);
             }

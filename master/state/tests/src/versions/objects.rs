@@ -332,6 +332,6 @@ fn only_a_directory_that_nobody_has_asked_for_is_implicit() {
         ("/noted", DirectoryUse::Configured),
         ("/windows", DirectoryUse::Configured),
     ] {
-        assert_eq!(world.stat(at, &filter).directory_use(), expected, "{at}");
+        assert_eq!(world.stat(at, &filter).directory_use, expected, "{at}");
     }
 }

@@ -116,47 +116,8 @@ impl Metadata {
             VersionState::File(_) => None,
         }
     }
-}
 
-/// Accessors of single fields.
-impl Metadata {
-    /// Reads the field `posix`.
-    #[must_use]
-    pub fn posix(&self) -> Option<PosixStat> {
-        self.posix
-    }
-
-    /// Reads the field `hole_bytes`.
-    #[must_use]
-    pub fn hole_bytes(&self) -> u64 {
-        self.hole_bytes
-    }
-
-    /// Reads the field `entries_stamp`.
-    #[must_use]
-    pub fn entries_stamp(&self) -> Option<u64> {
-        self.entries_stamp
-    }
-
-    /// Reads the field `omits_user_attributes`.
-    #[must_use]
-    pub fn has_all_user_attributes(&self) -> bool {
-        !self.omits_user_attributes
-    }
-
-    /// Reads the field `directory_use`.
-    #[must_use]
-    pub fn directory_use(&self) -> DirectoryUse {
-        self.directory_use
-    }
-
-    /// Reads the field `path_revisions`.
-    #[must_use]
-    pub fn path_revisions(&self) -> Vec<u64> {
-        self.path_revisions.clone()
-    }
-
-    /// Reads the field `revision`.
+    /// Returns whether the entry was read with its [`Self::revision`].
     #[must_use]
     pub fn has_revision(&self) -> bool {
         self.revision.is_some()
