@@ -1,6 +1,7 @@
 //! Creates removed directories again, with the owners and permissions that they had.
 
 use gabion_protocol::messages::master::{KeptIn, Query, Response};
+use gabion_protocol::previous::removed_directories;
 
 use super::file_by_file::setting;
 use crate::base::error::{Context as _, unpack};
@@ -50,24 +51,24 @@ impl Client {
                 at_ms: removed_since_ms,
                 after: after.take(),
             };
-            let answer = self.state.masters.query(query).await;
-            let page =
-                unpack!(answer, Response::MetadataPage(page) => page).context(|| format!("cannot list {from}"))?;
-            for removed in page.entries {
-                let old = after.insert(FsPath::parse(&removed.entry.name)?);
-                if removed.changed_ms < removed_since_ms || removed.entry.modified_ms > created_until_ms {
+            let answer = self.state.masters.query(query).await.map(removed_directories::upgrade);
+            let page = unpack!(answer, Response::RemovedDirectories { directories, more } => (directories, more));
+            let (directories, more) = page.context(|| format!("cannot list {from}"))?;
+            for removed in directories {
+                let old = after.insert(removed.path);
+                if removed.removed_ms < removed_since_ms || removed.created_ms > created_until_ms {
                     continue;
                 }
                 let mut below = old.names().skip(from.names().count());
                 let path = below.try_fold(to.clone(), |path, name| path.join(name))?;
-                if let Some(former) = self.former_directory(old, KeptIn::Trash, removed.changed_ms).await? {
+                if let Some(former) = self.former_directory(old, KeptIn::Trash, removed.removed_ms).await? {
                     match self.create_dir_like(&path, Some(&former)).await {
                         Err(error) if matches!(error.code(), ErrorCode::NotFound | ErrorCode::NotDirectory) => {}
                         is_new => created += u64::from(is_new?),
                     }
                 }
             }
-            if !page.more {
+            if !more {
                 return Ok(created);
             }
         }

@@ -11,12 +11,12 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::frame::{Frame, Kind};
-use gabion_protocol::hello::PeerInfo;
+use gabion_protocol::hello::{LEVEL_MAX, PeerInfo};
 use gabion_protocol::keys::Role;
 use gabion_protocol::messages::master::{Call, ChunkserverCall, Envelope, Reply, Response};
 use gabion_protocol::messages::{Answer, decode};
 use gabion_protocol::net::{Connection, Incoming, Peer};
-use gabion_protocol::previous::polls;
+use gabion_protocol::previous::{polls, removed_directories};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{failures, roles};
@@ -198,6 +198,9 @@ async fn handle(
     });
     let subscription = fields.lease_cursor.map(|cursor| cursor.subscription);
     let mut reply = master.settle(dependencies, (process, subscription), reply).await;
+    if peer.introduction.level < LEVEL_MAX {
+        reply.answer = reply.answer.map(removed_directories::downgrade);
+    }
     reply.fields.level = fields.known_level.and_then(|known| master.level_above(known));
     if fields.wants_members {
         reply.fields.members = master.members().into_iter().map(|(_, address)| address).collect();

@@ -141,7 +141,8 @@ impl Master {
                     .map(|found| Response::Metadata(Box::new(found)))
             }),
             Query::RemovedDirectories { path, at_ms, after } => at_path("list", path, move |view, path| {
-                read::former_directories::list(view, path, at_ms, after.as_ref()).map(Response::MetadataPage)
+                read::former_directories::list(view, path, at_ms, after.as_ref())
+                    .map(|(directories, more)| Response::RemovedDirectories { directories, more })
             }),
             Query::Chunk { chunk } => Box::new(move |view| match read::chunk(view, chunk)? {
                 Some(row) => Ok(Response::Chunk(read::chunk_info(chunk, &row))),

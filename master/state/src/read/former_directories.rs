@@ -1,7 +1,7 @@
 //! Finds the permissions that a directory had before it was removed, so that a restore can create it again.
 
 use gabion_protocol::ids::Ino;
-use gabion_protocol::messages::master::{Attributes, Entry, EntryKind, KeptIn, Metadata, MetadataPage};
+use gabion_protocol::messages::master::{Attributes, DirectoryRemoval, Entry, KeptIn, Metadata};
 use gabion_protocol::path::FsPath;
 
 use super::ReadError;
@@ -71,7 +71,7 @@ pub fn find(rows: &dyn Rows, path: &FsPath, kept_in: KeptIn, at_ms: i64) -> Resu
     present.map_or_else(unknown, describe)
 }
 
-/// Returns a page of the paths below `directory` from which directories were removed, as `Query::RemovedDirectories` describes it.
+/// Returns a page of the paths below `directory` from which directories were removed, and whether more may follow.
 ///
 /// # Errors
 /// As [`super::stat`], but `directory` need not exist.
@@ -80,11 +80,11 @@ pub fn list(
     directory: &FsPath,
     at_ms: i64,
     after: Option<&FsPath>,
-) -> Result<MetadataPage, ReadError> {
+) -> Result<(Vec<DirectoryRemoval>, bool), ReadError> {
     let (mut entries, mut bytes) = (Vec::new(), 0);
     // If the path has a symlink, the rights were checked for another one.
     if symlinks::walk(rows, directory, FinalSymlink::Keep)?.path != *directory {
-        return Ok(MetadataPage { entries, more: false });
+        return Ok((entries, false));
     }
     let below = [
         RemovedDirectoryKey::ALL,
@@ -103,31 +103,20 @@ pub fn list(
         && let Some((row, newest)) = key::scan::<RemovedDirectoryKey>(rows, &from, &to, 1)?.pop()
     {
         let removed = removed_directories::first_since(rows, &row.path, at_ms)?.map_or(newest, |(_, first)| first);
-        let mut found = described(&row.path, removed.mode, key::Attributes::default());
-        (found.entry.name, found.entry.modified_ms) = (row.path.to_string(), removed.created_ms);
-        found.changed_ms = removed.removed_ms;
-        (from, bytes) = (behind(&row.path), bytes + found.entry.name.len());
-        entries.push(found);
+        (from, bytes) = (behind(&row.path), bytes + row.path.as_str().len());
+        entries.push(DirectoryRemoval {
+            path: row.path,
+            created_ms: removed.created_ms,
+            removed_ms: removed.removed_ms,
+        });
     }
     let more = entries.len() == PAGE_ENTRIES || bytes >= PAGE_BYTES;
-    Ok(MetadataPage { entries, more })
+    Ok((entries, more))
 }
 
 /// Describes a directory of which only the mode and the attributes are known.
 fn described(path: &FsPath, mode: u32, attributes: key::Attributes) -> Metadata {
-    let entry = Entry {
-        name: path.name().unwrap_or_default().to_owned(),
-        ino: Ino(0),
-        kind: EntryKind::Directory,
-        length: 0,
-        crc: 0,
-        replicas: 0,
-        chunk_bytes: 0,
-        children: 0,
-        mode,
-        modified_ms: 0,
-        degraded: false,
-    };
+    let entry = Entry::directory(path.name().unwrap_or_default().to_owned(), Ino(0), mode);
     Metadata {
         attributes: Attributes {
             owner: attributes.owner,

@@ -177,8 +177,7 @@ pub enum Query {
         at_ms: i64,
     },
     /// Lists the paths below a directory from which directories were removed that the trash remembers. Answer:
-    /// `Response::MetadataPage`. Each entry has the whole path as its name, the time of its creation as its modification time, and
-    /// that of its removal as its change time.
+    /// `Response::RemovedDirectories`.
     RemovedDirectories {
         /// The directory, without symlinks.
         path: FsPath,

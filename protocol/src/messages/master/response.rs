@@ -437,6 +437,13 @@ pub enum Response {
         /// Its time, in milliseconds since 1970.
         wall_ms: i64,
     },
+    /// A page of removed directories.
+    RemovedDirectories {
+        /// The directories, in the order of their paths.
+        directories: Vec<super::DirectoryRemoval>,
+        /// Whether more may follow.
+        more: bool,
+    },
 }
 
 /// A master's answer with its optional fields **[format]**.

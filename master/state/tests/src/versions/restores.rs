@@ -251,16 +251,17 @@ fn the_trash_lists_each_empty_directory_that_a_mount_has_removed() {
     let (mut listed, mut more) = (Vec::<String>::new(), true);
     while more {
         let after = listed.last().map(|last| path(last));
-        let page = read::former_directories::list(&world.machine.rows, &path("/v"), 0, after.as_ref()).unwrap();
-        listed.extend(page.entries.into_iter().map(|found| found.entry.name));
-        more = page.more;
+        let (page, has_more) =
+            read::former_directories::list(&world.machine.rows, &path("/v"), 0, after.as_ref()).unwrap();
+        listed.extend(page.into_iter().map(|removed| removed.path.to_string()));
+        more = has_more;
     }
     assert_eq!(listed, all);
     world.machine.read_as("guest", |rows| {
         assert!(read::former_directories::list(rows, &path("/v"), 0, None).is_err());
         let before_its_own = path("/a");
         let own = read::former_directories::list(rows, &path("/v/d"), 0, Some(&before_its_own));
-        assert_eq!(own.unwrap().entries, []);
+        assert_eq!(own.unwrap().0, []);
     });
 }
 

@@ -159,6 +159,24 @@ pub struct Entry {
 }
 
 impl Entry {
+    /// Returns the entry of an empty directory without a modification time.
+    #[must_use]
+    pub fn directory(name: String, ino: Ino, mode: u32) -> Self {
+        Self {
+            name,
+            ino,
+            kind: EntryKind::Directory,
+            length: 0,
+            crc: 0,
+            replicas: 0,
+            chunk_bytes: 0,
+            children: 0,
+            mode,
+            modified_ms: 0,
+            degraded: false,
+        }
+    }
+
     /// Returns whether this is a file.
     #[must_use]
     pub fn is_file(&self) -> bool {

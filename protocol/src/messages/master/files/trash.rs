@@ -40,6 +40,17 @@ impl std::fmt::Display for TrashRef {
     }
 }
 
+/// A path from which a directory was removed that the trash remembers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DirectoryRemoval {
+    /// The path that the directory had.
+    pub path: FsPath,
+    /// When it was created, in milliseconds since 1970.
+    pub created_ms: i64,
+    /// When it was removed, in milliseconds since 1970.
+    pub removed_ms: i64,
+}
+
 /// Where removed files are kept, together with the permissions of their directories.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeptIn {
