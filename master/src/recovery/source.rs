@@ -112,11 +112,7 @@ impl Source {
                 origin = origin.or(Some((first.cluster, first.timeline)));
                 state_of_ms = state_of_ms.max(Some(first.wall_ms));
             }
-            Ok(
-                Command::Client(request)
-                | Command::ClientAs { request, .. }
-                | Command::ClientWithFields { request, .. },
-            ) => state_of_ms = state_of_ms.max(Some(request.wall_ms)),
+            Ok(Command::Client { request, .. }) => state_of_ms = state_of_ms.max(Some(request.wall_ms)),
             Ok(Command::RecordEvent { event, .. }) => state_of_ms = state_of_ms.max(Some(event.time_ms)),
             Ok(Command::RetireRoots { oldest, .. }) => oldest_root = oldest_root.max(oldest),
             _ => {}

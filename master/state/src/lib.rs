@@ -96,7 +96,6 @@ use access::keys::Standing;
 use cluster::{clock, servers};
 use files::{changes, chunk_pools, file_copies, holes, ranges, resumable, upload_end, uploads};
 use gabion_protocol::ids::{Ino, UploadGeneration};
-use gabion_protocol::keys::FIRST_ROOT;
 use gabion_protocol::messages::master::{CommandFields, SizeHint, SnapshotChange};
 use invocation::{Client, CurrentEdit, Invocation, Purpose};
 use key::{
@@ -144,21 +143,13 @@ pub fn apply(batch: &mut Batch<'_>, at: LogAt, command: &Command) -> Result<Repl
     let mut transaction = Tx::new(world, &*batch);
     let tx = &mut transaction;
     let result = match command {
-        Command::Client(request) => return once(batch, world, None, &CommandFields::default(), request),
-        Command::ClientAs { sender, request } => {
-            return once(batch, world, Some(sender), &CommandFields::default(), request);
-        }
-        Command::ClientWithFields {
-            sender,
-            request,
-            fields,
-        } => return once(batch, world, Some(sender), fields, request),
+        Command::Retired1(never) | Command::Retired3(never) | Command::Retired26(never) => match *never {},
+        Command::Client { sender, request, fields } => return once(batch, world, sender.known(), fields, request),
         Command::ChangeKeys { by, change, event } => access::changes::apply(tx, by, change, event),
         Command::KeysUsed(uses) => access::uses::record(tx, uses),
         Command::Bootstrap(again) => begun(tx, again),
         Command::Tick { advance_ms } => Ok(clock::tick(tx, *advance_ms)?),
-        Command::RegisterServer { name, registration } => servers::register(tx, name, FIRST_ROOT, registration),
-        Command::RegisterServerWithRoot {
+        Command::RegisterServer {
             name,
             root,
             registration,

@@ -31,7 +31,7 @@ impl Master {
             key: asker.holder(),
             user: user.map(|user| cut(&user, AUDIT_USER_BYTES_MAX).to_owned()),
         };
-        Command::ClientWithFields {
+        Command::Client {
             sender,
             request,
             fields,

@@ -21,7 +21,7 @@ impl Command {
     #[must_use]
     pub fn needs_upgrade(&self) -> bool {
         let has_new_field =
-            matches!(self, Self::ClientWithFields { fields, .. } if fields.level() == Some(LEVEL_KNOWN));
+            matches!(self, Self::Client { fields, .. } if fields.level() == Some(LEVEL_KNOWN));
         has_new_field
             || self
                 .client_request()

@@ -7,7 +7,7 @@
 use gabion_protocol::health::Event;
 use gabion_protocol::ids::{ChunkId, ClusterId, Incarnation, Ino, ReplicaNumber, ServerId, Timeline};
 use gabion_protocol::keys::Identity;
-use gabion_protocol::messages::DecodeError;
+use gabion_protocol::messages::{DecodeError, Retired};
 use gabion_protocol::messages::master::{CommandFields, Damage, KeyChange, KeyUse, Registration};
 use serde::{Deserialize, Serialize};
 
@@ -33,20 +33,15 @@ pub const COMMAND_VERSION: u8 = 1;
 pub enum Command {
     /// Initialises the cluster; its first command. Repeating it for the same cluster does nothing. Answer: `Done`.
     Bootstrap(Bootstrap),
-    /// A client's command, which runs exactly once. Answer: see [`ClientCommand`].
-    Client(ClientRequest),
+    /// Was a client's command without a sender.
+    Retired1(Retired),
     /// Advances state time, then does a bounded part of the work that is due by then. Answer: `Ticked`.
     Tick {
         /// Milliseconds of the leader's monotonic clock since its last tick.
         advance_ms: u64,
     },
-    /// Registers a chunkserver, or admits a known one again after a restart. Answer: `Registered`.
-    RegisterServer {
-        /// The server's name in its key file.
-        name: String,
-        /// What the chunkserver reports about itself: its number, incarnation, boot counter, address and rack.
-        registration: Registration,
-    },
+    /// Was the registration of a chunkserver without the number of its root key.
+    Retired3(Retired),
     /// Removes the rows of replicas that a chunkserver has deleted as ordered. Answer: `Done`.
     ReplicasDropped {
         /// The chunkserver.
@@ -178,13 +173,8 @@ pub enum Command {
         /// The event that reports the change. It is stored together with it.
         event: Event,
     },
-    /// A client's command with its sender, whose rights are checked when the command is applied.
-    ClientAs {
-        /// Who sent the command.
-        sender: Sender,
-        /// The command.
-        request: ClientRequest,
-    },
+    /// Was a client's command without optional fields.
+    Retired26(Retired),
     /// Changes what keys may do. Answer: `Done`.
     ChangeKeys {
         /// The operator's key, which must not be revoked.
@@ -196,13 +186,13 @@ pub enum Command {
     },
     /// Records that keys are in use. Answer: `Done`.
     KeysUsed(Vec<(Identity, KeyUse)>),
-    /// As [`Self::RegisterServer`], for a chunkserver whose key is from a later root key than the first.
-    RegisterServerWithRoot {
+    /// Registers a chunkserver, or admits a known one again after a restart. Answer: `Registered`.
+    RegisterServer {
         /// The name in its key, without the number of the root key.
         name: String,
         /// The number of that root key.
         root: u32,
-        /// What it says about itself.
+        /// What the chunkserver reports about itself: its number, incarnation, boot counter, address and rack.
         registration: Registration,
     },
     /// Permanently retires root keys. Answer: `Done`.
@@ -216,14 +206,13 @@ pub enum Command {
     Locks(LockCommand),
     /// A step of erasure coding. Answer: `Done`, unless the step names another.
     Erasure(ErasureStep),
-    /// A client's command with its sender and its optional fields. A master never skips a field: if it does not know one, it
-    /// cannot decode the command.
-    ClientWithFields {
-        /// Who sent the command.
+    /// A client's command, which runs exactly once. Answer: see [`ClientCommand`].
+    Client {
+        /// Who sent the command. The key's rights are checked when the command is applied.
         sender: Sender,
         /// The command.
         request: ClientRequest,
-        /// The fields as the client has sent them.
+        /// The optional fields as the client has sent them. A master that does not know one of them cannot decode the command.
         fields: CommandFields,
     },
     /// Records that a process may hold leases on directories. Answer: `Done`.
@@ -282,7 +271,7 @@ impl Command {
     #[must_use]
     pub fn client_request(&self) -> Option<&ClientRequest> {
         match self {
-            Self::Client(request) | Self::ClientAs { request, .. } | Self::ClientWithFields { request, .. } => {
+            Self::Client { request, .. } => {
                 Some(request)
             }
             _ => None,
@@ -295,13 +284,13 @@ impl Command {
         crate::key::versioned(COMMAND_VERSION, self)
     }
 
-    /// Decodes a logged command.
+    /// Decodes a logged command. One that only older releases log is translated into its present form.
     ///
     /// # Errors
     /// [`CommandError`] if the bytes are no command that this program knows.
     pub fn decode(bytes: &[u8]) -> Result<Self, CommandError> {
         match bytes.split_first() {
-            Some((&COMMAND_VERSION, rest)) => Ok(gabion_protocol::messages::decode(rest)?),
+            Some((&COMMAND_VERSION, rest)) => Ok(crate::migrate::commands::decode(rest)?),
             Some((&version, _)) => Err(CommandError::Version { version }),
             None => Err(CommandError::Empty),
         }
@@ -311,8 +300,9 @@ impl Command {
     #[must_use]
     pub fn cannot(&self) -> String {
         match self {
+            Self::Retired1(never) | Self::Retired3(never) | Self::Retired26(never) => match *never {},
             Self::Bootstrap(_) => "cannot initialise the cluster".to_owned(),
-            Self::Client(request) | Self::ClientAs { request, .. } | Self::ClientWithFields { request, .. } => {
+            Self::Client { request, .. } => {
                 rules(&request.op).cannot()
             }
             Self::ChangeKeys { change, .. } => match change {
@@ -325,7 +315,7 @@ impl Command {
             Self::KeysUsed(_) => "cannot record the use of keys".to_owned(),
             Self::Tick { .. } => "cannot advance the cluster clock".to_owned(),
             Self::RetireRoots { .. } => "cannot retire the old root key".to_owned(),
-            Self::RegisterServer { name, .. } | Self::RegisterServerWithRoot { name, .. } => {
+            Self::RegisterServer { name, .. } => {
                 format!("cannot register chunkserver {name}")
             }
             Self::ReplicasDropped { server, .. } => {

@@ -5,6 +5,8 @@
 //!
 //! | module | subject |
 //! |---|---|
+//! | `commands` | the older forms of logged commands |
 //! | `levels` | the rules that the feature levels up to 5 have added |
 
+pub(crate) mod commands;
 pub(crate) mod levels;

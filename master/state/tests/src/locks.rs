@@ -69,7 +69,7 @@ impl Mount {
         let (key, user) = (identity(self.key), None);
         let request = self.session.command(op).client_request().unwrap().clone();
         let sender = Sender { key, user };
-        Command::ClientAs { sender, request }
+        sent_by(sender, request)
     }
 
     fn run(&mut self, machine: &mut Machine, op: ClientCommand) -> Result<Outcome, Refusal> {

@@ -68,7 +68,7 @@ impl Peer {
         let (key, user) = (identity(self.key), None);
         let request = self.session.command(op).client_request().unwrap().clone();
         let sender = Sender { key, user };
-        Command::ClientAs { sender, request }
+        sent_by(sender, request)
     }
 
     fn run(&mut self, machine: &mut Machine, op: ClientCommand) -> Result<Outcome, Refusal> {

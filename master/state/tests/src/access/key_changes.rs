@@ -106,7 +106,7 @@ fn a_command_that_has_run_keeps_its_reply_after_its_key_is_revoked() {
 fn a_command_without_a_sender_must_be_sent_again_once_a_key_is_restricted() {
     let mut machine = Machine::with_access_control();
     let mut ann = KeyClient::new(&machine, "ann", 1);
-    let plain = |command: &Command| Command::Client(command.client_request().unwrap().clone());
+    let plain = |command: &Command| sent_by(Sender::unknown(), command.client_request().unwrap().clone());
     let (first, second) = (ann.command(mkdir("/a")), ann.command(mkdir("/b")));
     let reply = machine.apply(&plain(&first));
     machine.change_keys(grant("bob", "/a", Right::Read));

@@ -240,10 +240,7 @@ impl KeyClient {
 
     fn command(&mut self, op: ClientCommand) -> Command {
         let request = self.client.command(op).client_request().unwrap().clone();
-        Command::ClientAs {
-            sender: self.sender.clone(),
-            request,
-        }
+        sent_by(self.sender.clone(), request)
     }
 
     fn run(&mut self, machine: &mut Machine, op: ClientCommand) -> Result<Outcome, Refusal> {

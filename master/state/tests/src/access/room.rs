@@ -41,7 +41,7 @@ fn run_in(machine: &mut Machine, session: &mut Client, key: &str, op: ClientComm
     let request = session.command(op).client_request().unwrap().clone();
     let (key, user) = (identity(key), None);
     let sender = Sender { key, user };
-    machine.apply(&Command::ClientAs { sender, request }).0
+    machine.apply(&sent_by(sender, request)).0
 }
 
 fn run(machine: &mut Machine, key: &str, op: ClientCommand) -> Result<Outcome, Refusal> {

@@ -473,7 +473,7 @@ impl Model {
         let op = self.op(who, &target);
         let mut command = self.clients[who].command(op);
         let is_stolen = self.random.one_in(30);
-        if is_stolen && let Command::ClientAs { request, .. } = &mut command {
+        if is_stolen && let Command::Client { request, .. } = &mut command {
             let victim = &self.clients[(who + 1) % 3].client;
             request.request = RequestId {
                 session: victim.session,

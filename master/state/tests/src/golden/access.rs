@@ -106,12 +106,13 @@ pub(super) fn all(golden: &mut Golden) {
         key: ann(),
         user: user(),
     };
-    let with_fields = Command::ClientWithFields {
+    let with_fields = Command::Client {
         sender: sender.clone(),
         request: request.clone(),
         fields: CommandFields::default().no_symlinks(true),
     };
-    golden.command("client_as", &Command::ClientAs { sender, request });
+    let old = (sender.clone(), request.clone());
+    golden.old_command("client_as", (26, &old), &sent_by(sender, request));
     golden.command("client_with_fields", &with_fields);
     let (by, change, event) = (identity("root"), KeyChange::Revoke(ann()), note("A", "b", 1));
     golden.command("change_keys", &Command::ChangeKeys { by, change, event });

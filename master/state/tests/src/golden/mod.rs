@@ -93,6 +93,13 @@ impl Golden {
         self.line(&format!("command.{name}"), &bytes);
     }
 
+    /// Freezes a variant that only older releases log, given by its number and its `fields`. It must decode as `command`.
+    fn old_command(&mut self, name: &str, (variant, fields): (u8, &impl serde::Serialize), command: &Command) {
+        let bytes = gabion_protocol::messages::encode(&(1_u8, variant, fields));
+        assert_eq!(Command::decode(&bytes).as_ref(), Ok(command));
+        self.line(&format!("command.{name}"), &bytes);
+    }
+
     fn client(&mut self, name: &str, op: ClientCommand) {
         let request = ClientRequest {
             request: RequestId {
@@ -103,7 +110,7 @@ impl Golden {
             wall_ms: -1,
             op,
         };
-        self.command(name, &Command::Client(request));
+        self.old_command(name, (1, &request), &sent_by(Sender::unknown(), request.clone()));
     }
 
     fn reply(&mut self, name: &str, reply: Result<Outcome, Refusal>) {
@@ -348,7 +355,9 @@ fn commands(golden: &mut Golden) {
         rack: "r".to_owned(),
     };
     let name = "c3".to_owned();
-    golden.command("register_server", &Command::RegisterServer { name, registration });
+    let old = (name.clone(), registration.clone());
+    let root = gabion_protocol::keys::FIRST_ROOT;
+    golden.old_command("register_server", (3, &old), &Command::RegisterServer { name, root, registration });
     let (server, done) = (SERVER, vec![(CHUNK, NUMBER)]);
     golden.command("replicas_dropped", &Command::ReplicasDropped { server, done });
     let found = vec![Found {

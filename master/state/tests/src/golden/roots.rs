@@ -6,7 +6,7 @@ use gabion_state::events::note;
 pub(super) fn all(golden: &mut Golden) {
     golden.row("oldest_root", &OldestRootKey, &OldestRoot(2));
     golden.row("server_root", &ServerRootKey(ServerId(3)), &ServerRoot(4));
-    let register = Command::RegisterServerWithRoot {
+    let register = Command::RegisterServer {
         name: "c".to_owned(),
         root: 2,
         registration: Registration {

@@ -41,7 +41,7 @@ impl World {
 
     fn run(&mut self, op: ClientCommand) -> Result<Outcome, ErrorCode> {
         let mut command = self.client.command(op);
-        if let Command::Client(request) = &mut command {
+        if let Command::Client { request, .. } = &mut command {
             request.wall_ms = 1000 + self.machine.index as i64;
         }
         let reply = self.machine.apply(&command);

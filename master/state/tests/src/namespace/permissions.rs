@@ -25,7 +25,7 @@ impl Cluster {
 
     fn run_with_umask(&mut self, umask: u32, op: ClientCommand) -> u32 {
         let (role, id) = (Role::Operator, "root".to_owned());
-        let command = Command::ClientWithFields {
+        let command = Command::Client {
             sender: Sender {
                 key: Identity { role, id },
                 user: None,

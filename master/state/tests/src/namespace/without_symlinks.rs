@@ -32,7 +32,7 @@ fn run(machine: &mut Machine, client: &mut Client, op: ClientCommand) -> Result<
     };
     let fields = CommandFields::default().no_symlinks(true);
     machine
-        .apply(&Command::ClientWithFields {
+        .apply(&Command::Client {
             sender,
             request,
             fields,
@@ -45,7 +45,7 @@ fn a_logged_command_with_an_unknown_field_is_never_decoded() {
     let machine = Machine::new();
     let command = Client::new(&machine, 1).command(mkdir("/a"));
     let (role, id) = (Role::Operator, "root".to_owned());
-    let command = Command::ClientWithFields {
+    let command = Command::Client {
         sender: Sender {
             key: Identity { role, id },
             user: None,

@@ -28,7 +28,7 @@ fn claiming(client: &mut Client, action: EditAction) -> Command {
     removal.edit.options.keep_open = true;
     let command = client.command(ClientCommand::Mutate(vec![removal]));
     let (key, user) = (access::identity("root"), None);
-    Command::ClientWithFields {
+    Command::Client {
         sender: Sender { key, user },
         request: command.client_request().unwrap().clone(),
         fields: CommandFields::default().claims(true),

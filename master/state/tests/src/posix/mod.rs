@@ -70,7 +70,7 @@ impl World {
             Sender { key, user: None },
             self.client.command(op).client_request().unwrap().clone(),
         );
-        self.machine.apply(&Command::ClientAs { sender, request }).0
+        self.machine.apply(&sent_by(sender, request)).0
     }
 
     fn mutate(&mut self, mutations: Vec<Mutation>) -> Result<Mutated, Refusal> {

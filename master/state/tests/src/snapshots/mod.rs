@@ -42,10 +42,7 @@ impl World {
             role,
             id: "key".to_owned(),
         };
-        Command::ClientAs {
-            sender: Sender { key, user: None },
-            request,
-        }
+        sent_by(Sender { key, user: None }, request)
     }
 
     fn run_as(&mut self, role: Role, op: ClientCommand) -> Result<Outcome, Refusal> {

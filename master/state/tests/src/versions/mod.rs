@@ -120,7 +120,7 @@ impl World {
             user: None,
         };
         self.machine
-            .apply(&Command::ClientAs { sender, request })
+            .apply(&sent_by(sender, request))
             .0
             .map_err(|refusal| refusal.code())
     }

@@ -318,7 +318,7 @@ fn the_allowed_key_can_run_rounds_but_change_nothing_else() {
         let request = plain.client_request().unwrap().clone();
         source
             .machine
-            .apply(&Command::ClientAs { sender, request })
+            .apply(&sent_by(sender, request))
             .0
             .map(drop)
             .map_err(|refusal| refusal.code())

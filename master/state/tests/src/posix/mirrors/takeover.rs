@@ -143,7 +143,7 @@ impl World {
     fn run_as(&mut self, key: Identity, op: ClientCommand) -> Result<Outcome, Refusal> {
         let plain = Client::new(&self.machine, self.machine.index + 100).command(op);
         let (sender, request) = (Sender { key, user: None }, plain.client_request().unwrap().clone());
-        self.machine.apply(&Command::ClientAs { sender, request }).0
+        self.machine.apply(&sent_by(sender, request)).0
     }
 
     fn right(&self, key: &Identity, at: &str) -> Option<Right> {
