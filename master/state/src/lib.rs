@@ -144,7 +144,11 @@ pub fn apply(batch: &mut Batch<'_>, at: LogAt, command: &Command) -> Result<Repl
     let tx = &mut transaction;
     let result = match command {
         Command::Retired1(never) | Command::Retired3(never) | Command::Retired26(never) => match *never {},
-        Command::Client { sender, request, fields } => return once(batch, world, sender.known(), fields, request),
+        Command::Client {
+            sender,
+            request,
+            fields,
+        } => return once(batch, world, sender.known(), fields, request),
         Command::ChangeKeys { by, change, event } => access::changes::apply(tx, by, change, event),
         Command::KeysUsed(uses) => access::uses::record(tx, uses),
         Command::Bootstrap(again) => begun(tx, again),
@@ -515,5 +519,5 @@ fn settings_are_sound(settings: &Settings) -> bool {
 
 fn put<K: Key>(batch: &mut Batch<'_>, key: &K, value: &K::Value) {
     use key::Value as _;
-    batch.put(key.encode(), value.encode());
+    batch.put(key.encode(), value.encode_before_upgrade());
 }

@@ -166,7 +166,15 @@ impl<'b> Tx<'b> {
 
     /// Stores `value` under `key`.
     pub(super) fn put<K: Key>(&mut self, key: &K, value: &K::Value) {
-        self.batch.set(key.row_key(), Some(value.encode()));
+        self.batch.set(key.row_key(), Some(self.encode(value)));
+    }
+
+    /// Returns the bytes of `value` in the encoding that the cluster uses.
+    pub(super) fn encode(&self, value: &impl Value) -> Vec<u8> {
+        match self.is_upgraded() {
+            true => value.encode(),
+            false => value.encode_before_upgrade(),
+        }
     }
 
     /// Returns the time that the inodes and directories get which a client's command changes.

@@ -81,7 +81,11 @@ impl Master {
         let (known, boot) = (registration.server, registration.boot);
         let before = self.read_stale(move |view| known.map_or(Ok(None), |id| read::server(view, id)));
         let boot_before = before.await?.map(|row| row.boot);
-        let command = Command::RegisterServer { name: name.to_owned(), root, registration };
+        let command = Command::RegisterServer {
+            name: name.to_owned(),
+            root,
+            registration,
+        };
         let outcome = self.propose(&command).await?;
         let Outcome::Registered { server } = outcome else {
             return Err(unexpected(&command, &outcome));

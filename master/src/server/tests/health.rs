@@ -86,7 +86,11 @@ async fn a_replaced_server_is_a_loss_even_if_its_registration_is_never_answered(
         // A request that is cancelled leaves only its log entry behind.
         let name = name.to_owned();
         master
-            .propose(&Command::RegisterServer { name, root: gabion_protocol::keys::FIRST_ROOT, registration })
+            .propose(&Command::RegisterServer {
+                name,
+                root: gabion_protocol::keys::FIRST_ROOT,
+                registration,
+            })
             .await
             .unwrap();
         assert_eq!(master.memory.replica_counts.has_loss_after(&counts), is_loss);

@@ -96,7 +96,11 @@ async fn requests_that_wait_for_the_server_table_share_one_copy_while_servers_re
             rack: String::new(),
         };
         let name = format!("c{number}");
-        let command = Command::RegisterServer { name, root: gabion_protocol::keys::FIRST_ROOT, registration };
+        let command = Command::RegisterServer {
+            name,
+            root: gabion_protocol::keys::FIRST_ROOT,
+            registration,
+        };
         master.propose(&command).await.unwrap();
     };
     let turn = master.heartbeat_rows.copying.lock().await;

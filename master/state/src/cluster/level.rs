@@ -9,6 +9,7 @@ use crate::commands::client_command::rules;
 use crate::commands::command::Command;
 use crate::commands::refusal::Refusal;
 use crate::commands::reply::Outcome;
+use crate::history::{pins, prune};
 use crate::key::{Level, LevelKey};
 use crate::lookup;
 use crate::rows::{Rows, RowsError};
@@ -20,8 +21,7 @@ impl Command {
     /// Returns whether the previous release does not know the command, so that it may be logged only after the upgrade is finished.
     #[must_use]
     pub fn needs_upgrade(&self) -> bool {
-        let has_new_field =
-            matches!(self, Self::Client { fields, .. } if fields.level() == Some(LEVEL_KNOWN));
+        let has_new_field = matches!(self, Self::Client { fields, .. } if fields.level() == Some(LEVEL_KNOWN));
         has_new_field
             || self
                 .client_request()
@@ -36,6 +36,12 @@ pub(crate) fn set(tx: &mut Tx<'_>, level: u32) -> Result<Outcome, ApplyError> {
     }
     check_known(level)?;
     tx.put(&LevelKey, &Level { level });
+    tx.world.level = level;
+    if tx.is_upgraded() {
+        // These old forms are small enough to convert at once, so an upgraded cluster never has them.
+        pins::index_listed(tx)?;
+        prune::leave_to_leader(tx)?;
+    }
     Ok(Outcome::Done)
 }
 

@@ -7,8 +7,8 @@
 use gabion_protocol::health::Event;
 use gabion_protocol::ids::{ChunkId, ClusterId, Incarnation, Ino, ReplicaNumber, ServerId, Timeline};
 use gabion_protocol::keys::Identity;
-use gabion_protocol::messages::{DecodeError, Retired};
 use gabion_protocol::messages::master::{CommandFields, Damage, KeyChange, KeyUse, Registration};
+use gabion_protocol::messages::{DecodeError, Retired};
 use serde::{Deserialize, Serialize};
 
 use super::client_command::rules;
@@ -271,9 +271,7 @@ impl Command {
     #[must_use]
     pub fn client_request(&self) -> Option<&ClientRequest> {
         match self {
-            Self::Client { request, .. } => {
-                Some(request)
-            }
+            Self::Client { request, .. } => Some(request),
             _ => None,
         }
     }
@@ -302,9 +300,7 @@ impl Command {
         match self {
             Self::Retired1(never) | Self::Retired3(never) | Self::Retired26(never) => match *never {},
             Self::Bootstrap(_) => "cannot initialise the cluster".to_owned(),
-            Self::Client { request, .. } => {
-                rules(&request.op).cannot()
-            }
+            Self::Client { request, .. } => rules(&request.op).cannot(),
             Self::ChangeKeys { change, .. } => match change {
                 KeyChange::Grant { path, .. } => format!("cannot grant access to {path}"),
                 KeyChange::Withdraw { path, .. } => format!("cannot withdraw access to {path}"),

@@ -1,7 +1,7 @@
 //! Stores the pins. Each snapshot has one, and so does each copy that takes several steps.
 //!
 //! Earlier releases list all pins in one row, which every command decodes. The first change of a pin from feature level 4 on moves
-//! them into a row for each directory, and leaves a small summary.
+//! them into a row for each directory, and leaves a small summary. So does the command that finishes the upgrade.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -230,6 +230,15 @@ pub(crate) fn without<'a>(rows: &'a dyn Rows, removed: &[SnapshotRef]) -> Result
 fn remove_one<T: PartialEq>(items: &mut Vec<T>, item: &T) -> bool {
     let place = items.iter().position(|other| other == item);
     place.map(|place| items.remove(place)).is_some()
+}
+
+/// Indexes the pins if they are still listed.
+pub(crate) fn index_listed(tx: &mut Tx<'_>) -> Result<(), RowsError> {
+    if exist(tx.rows())? {
+        let refs = read_for_change(tx)?;
+        tx.put(&SnapshotRefsKey, &refs);
+    }
+    Ok(())
 }
 
 /// Returns the pins in the form that the feature level asks for. The caller must store the result.

@@ -24,8 +24,10 @@ use crate::tx::Tx;
 struct Stamp {
     /// Returns the revision at which a value was set.
     since: fn(&[u8]) -> Result<Revision, String>,
-    /// Returns a value with that revision as the one at which it was set; `None` if it says so already.
-    set_since: fn(&[u8], Revision) -> Changed,
+    /// Returns whether two encodings have the same value.
+    are_equal: fn(&[u8], &[u8]) -> bool,
+    /// Returns a value with the command's revision as the one at which it was set; `None` if it has that revision already.
+    set_since: fn(&Tx<'_>, &[u8]) -> Changed,
 }
 
 /// The new bytes of a value; `None` if they are the same.
@@ -44,14 +46,15 @@ impl Stamp {
         })
     }
 
-    fn of_value<V: Versioned>() -> Self {
+    fn of_value<V: Versioned + PartialEq>() -> Self {
         Self {
             since: |value| V::decode(value).map(|value| value.since()),
-            set_since: |value, since| {
-                let mut value = V::decode(value)?;
+            are_equal: |left, right| V::decode(left) == V::decode(right),
+            set_since: |tx, value| {
+                let (mut value, since) = (V::decode(value)?, tx.moment());
                 let is_set = value.since() == since;
                 value.set_since(since);
-                Ok((!is_set).then(|| value.encode()))
+                Ok((!is_set).then(|| tx.encode(&value)))
             },
         }
     }
@@ -90,17 +93,22 @@ fn stamp_changes(tx: &mut Tx<'_>, newest: Revision) -> Result<OldValues, RowsErr
             continue;
         };
         let corrupt = |why| key::corrupt(key, why);
-        let (mut is_same, mut past) = (false, Ok(None));
+        let (mut is_same, mut older_bytes, mut past) = (false, None, Ok(None));
         tx.base().lend(key, &mut |value| {
             is_same = new.as_deref() == Some(value);
+            let is_recoded = |new: &Vec<u8>| new.first() != value.first() && (stamp.are_equal)(new, value);
+            older_bytes = new.as_ref().is_some_and(is_recoded).then(|| value.to_vec());
             past = (stamp.since)(value).map(|since| (since <= newest).then(|| (since, value.to_vec())));
         })?;
         if let Some((since, value)) = past.map_err(corrupt)? {
             old.insert(key.clone(), OldValue { since, value });
         }
-        if !is_same
+        if let Some(value) = older_bytes {
+            // A row keeps its older encoding while its value is the same, or snapshots would take it for changed.
+            stamped.push((key.clone(), value));
+        } else if !is_same
             && let Some(value) = new
-            && let Some(value) = (stamp.set_since)(value, tx.moment()).map_err(corrupt)?
+            && let Some(value) = (stamp.set_since)(tx, value).map_err(corrupt)?
         {
             stamped.push((key.clone(), value));
         }

@@ -93,6 +93,14 @@ pub(crate) fn apply(tx: &mut Tx<'_>, step: &PruneStep) -> Result<Outcome, ApplyE
     Ok(Outcome::Done)
 }
 
+/// Leaves a scan that was requested below feature level 4 to the leader.
+pub(crate) fn leave_to_leader(tx: &mut Tx<'_>) -> Result<(), RowsError> {
+    match tx.remove(&PruningKey)? {
+        true => request(tx),
+        false => Ok(()),
+    }
+}
+
 /// Continues a scan that was requested below feature level 4 by at most `limit` rows. Returns whether more is to be done.
 pub(crate) fn in_tick(tx: &mut Tx<'_>, limit: usize) -> Result<bool, RowsError> {
     let Some(mut pruning) = tx.get(&PruningKey)? else {

@@ -6,7 +6,8 @@ use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
 
 use super::versions::{Version, VersionRole};
-use super::{DentryKey, Revision, Value, decode_postcard, unknown_version, versioned};
+use super::{DentryKey, Revision, Value, decode_postcard, versioned};
+use crate::migrate::old_rows;
 
 /// Number of the first inode that is created after the root.
 pub const INO_FIRST: u64 = Ino::ROOT.0 + 1;
@@ -31,10 +32,10 @@ pub struct Inode {
     /// Time of the last change of content, attributes or name, in milliseconds since 1970; set from feature level 2 on.
     #[serde(skip)]
     pub changed_ms: Option<i64>,
-    /// The fields that only mounts set, from feature level 3 on.
+    /// The fields that only mounts set.
     #[serde(skip)]
     pub posix: PosixFields,
-    /// The part that the inode has in versioning, from feature level 4 on.
+    /// The part that the inode has in versioning.
     #[serde(skip)]
     pub versions: Option<VersionRole>,
     /// The state time at which the inode last got a name or new content, from feature level 6 on. An implicit directory has none,
@@ -60,77 +61,40 @@ pub struct PosixFields {
     pub changed_nanos: u32,
 }
 
-/// An inode is written in the oldest version that can hold it: version 1 without a change time, version 2 without holes,
-/// version 3 without [`PosixFields`], version 4 without [`Inode::versions`]. Version 6 is [`Inode::placed`], followed by one of those.
 impl Value for Inode {
     const VERSION: u8 = 6;
 
     fn encode(&self) -> Vec<u8> {
-        let rest = self.encode_rest();
-        match self.placed {
-            Some(placed) => [versioned(Self::VERSION, &placed), rest].concat(),
-            None => rest,
-        }
+        let fields = (
+            self,
+            self.changed_ms,
+            self.holes(),
+            &self.posix,
+            &self.versions,
+            self.placed,
+        );
+        versioned(Self::VERSION, &fields)
+    }
+
+    fn encode_before_upgrade(&self) -> Vec<u8> {
+        old_rows::encode_inode(self)
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, String> {
         let Some((&Self::VERSION, rest)) = bytes.split_first() else {
-            return Self::decode_rest(bytes);
+            return old_rows::decode_inode(bytes);
         };
-        // The last byte of a varint is the only one without the high bit.
-        let last = rest.iter().position(|byte| *byte < 0x80).ok_or("its time is cut off")?;
-        let (placed, rest) = (Some(decode_postcard(&rest[..=last])?), &rest[last + 1..]);
-        Self::decode_rest(rest).map(|inode| Self { placed, ..inode })
-    }
-}
-
-impl Inode {
-    fn encode_rest(&self) -> Vec<u8> {
-        let holes = match &self.body {
-            Body::File(content) | Body::Upload(Upload { content, .. }) => content.holes,
-            Body::Directory | Body::Link { .. } => 0,
-        };
-        match (holes, self.changed_ms) {
-            (holes, changed_ms) if self.versions.is_some() => {
-                versioned(5, &(self, changed_ms, holes, &self.posix, &self.versions))
-            }
-            (holes, changed_ms) if self.posix != PosixFields::default() => {
-                versioned(4, &(self, changed_ms, holes, &self.posix))
-            }
-            (0, None) => versioned(1, self),
-            (0, Some(changed_ms)) => versioned(2, &(self, changed_ms)),
-            (holes, changed_ms) => versioned(3, &(self, changed_ms, holes)),
+        let (mut inode, changed_ms, holes, posix, versions, placed): (Self, _, _, _, _, _) = decode_postcard(rest)?;
+        if let Body::File(content) | Body::Upload(Upload { content, .. }) = &mut inode.body {
+            content.holes = holes;
         }
-    }
-
-    fn decode_rest(bytes: &[u8]) -> Result<Self, String> {
-        match bytes.split_first() {
-            Some((format @ (4 | 5), rest)) => {
-                let ((mut inode, changed_ms, holes, posix), versions): ((Self, _, _, _), _) = match format {
-                    4 => (decode_postcard(rest)?, None),
-                    _ => decode_postcard(rest)?,
-                };
-                if let Body::File(content) = &mut inode.body {
-                    content.holes = holes;
-                }
-                (inode.changed_ms, inode.posix, inode.versions) = (changed_ms, posix, versions);
-                Ok(inode)
-            }
-            Some((3, rest)) => {
-                let (mut inode, changed_ms, holes): (Self, _, _) = decode_postcard(rest)?;
-                let (Body::File(content) | Body::Upload(Upload { content, .. })) = &mut inode.body else {
-                    return Err("an inode without content has a hole count".to_owned());
-                };
-                content.holes = holes;
-                Ok(Self { changed_ms, ..inode })
-            }
-            Some((2, rest)) => decode_postcard(rest).map(|(inode, ms)| Self {
-                changed_ms: Some(ms),
-                ..inode
-            }),
-            Some((1, rest)) => decode_postcard(rest),
-            _ => Err(unknown_version(bytes)),
-        }
+        Ok(Self {
+            changed_ms,
+            posix,
+            versions,
+            placed,
+            ..inode
+        })
     }
 }
 
@@ -252,6 +216,14 @@ impl Inode {
             posix: PosixFields::default(),
             versions: None,
             placed: None,
+        }
+    }
+
+    /// Returns [`Content::holes`] for a file or an upload, and otherwise 0.
+    pub(crate) fn holes(&self) -> u64 {
+        match &self.body {
+            Body::File(content) | Body::Upload(Upload { content, .. }) => content.holes,
+            Body::Directory | Body::Link { .. } => 0,
         }
     }
 

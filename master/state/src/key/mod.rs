@@ -144,6 +144,12 @@ pub trait Value: Serialize + DeserializeOwned {
         versioned(Self::VERSION, self)
     }
 
+    /// Returns the bytes that the previous release writes. All masters must store the same bytes until the upgrade is finished.
+    #[must_use]
+    fn encode_before_upgrade(&self) -> Vec<u8> {
+        self.encode()
+    }
+
     /// Decodes a value.
     ///
     /// # Errors
@@ -157,12 +163,12 @@ pub trait Value: Serialize + DeserializeOwned {
 }
 
 /// Decodes what follows the version byte of a value.
-fn decode_postcard<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+pub(super) fn decode_postcard<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     gabion_protocol::messages::decode(bytes).map_err(|error| error.to_string())
 }
 
 /// Returns why a value does not decode that begins with no known version.
-fn unknown_version(value: &[u8]) -> String {
+pub(super) fn unknown_version(value: &[u8]) -> String {
     match value.first() {
         Some(version) => format!("unknown version {version}"),
         None => "it is empty".to_owned(),

@@ -3,7 +3,8 @@
 use gabion_protocol::messages::master::FileTime;
 use serde::{Deserialize, Serialize};
 
-use super::{Revision, Value, decode_postcard, unknown_version, versioned};
+use super::{Revision, Value, decode_postcard, versioned};
+use crate::migrate::old_rows;
 
 /// Sums over everything below a directory, without the directory itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -25,7 +26,7 @@ pub struct Total {
     /// Number of files and directories that writes in progress reserve against quotas.
     pub reserved_entries: u64,
     /// When the directory last gained or lost an entry, in milliseconds since 1970, unless its modification time was set
-    /// since; from feature level 2 on. It is here and not in the inode, because such a command writes this row anyway.
+    /// since. It is here and not in the inode, because such a command writes this row anyway.
     #[serde(skip)]
     pub modified_ms: Option<i64>,
     /// The nanoseconds that `modified_ms` leaves out.
@@ -35,7 +36,7 @@ pub struct Total {
     /// feature level 3. Read it with [`Self::subdirectories`].
     #[serde(skip)]
     pub counted_subdirectories: Option<u64>,
-    /// Counts the changes below the directory while the cluster has snapshots, from feature level 4 on.
+    /// Counts the changes below the directory while the cluster has snapshots.
     #[serde(skip)]
     pub changes: ChangeCount,
 }
@@ -50,9 +51,6 @@ pub struct ChangeCount {
     /// The revision of the cluster's newest snapshot at the time of the last change.
     pub snapshot: Revision,
 }
-
-/// The fields of version 1, from `files` to `longest`. Later versions add one field each.
-type Sums = (u64, u64, u64, u64, u16, u16);
 
 impl Total {
     /// Returns when the directory last gained or lost an entry, unless its modification time was set since.
@@ -71,81 +69,27 @@ impl Total {
     pub fn subdirectories(&self) -> Option<u64> {
         (self.directories == 0).then_some(0).or(self.counted_subdirectories)
     }
-
-    fn sums(&self) -> Sums {
-        (
-            self.files,
-            self.directories,
-            self.bytes,
-            self.reserved,
-            self.deepest,
-            self.longest,
-        )
-    }
-
-    fn of((files, directories, bytes, reserved, deepest, longest): Sums, since: Revision) -> Self {
-        Self {
-            files,
-            directories,
-            bytes,
-            reserved,
-            deepest,
-            longest,
-            since,
-            reserved_entries: 0,
-            modified_ms: None,
-            modified_nanos: 0,
-            counted_subdirectories: None,
-            changes: ChangeCount::default(),
-        }
-    }
 }
 
-/// Each value is written in the oldest version that can hold it: version 1 while there are no snapshots, version 2
-/// where no write in progress reserves entries against a quota, version 3 without a modification time, version 4 without
-/// nanoseconds and a count of subdirectories, version 5 without a count of changes.
 impl Value for Total {
     const VERSION: u8 = 6;
 
     fn encode(&self) -> Vec<u8> {
-        if self.changes != ChangeCount::default() {
-            versioned(
-                Self::VERSION,
-                &(self, self.modified(), self.counted_subdirectories, self.changes),
-            )
-        } else if self.modified_nanos != 0 || self.counted_subdirectories.is_some() {
-            versioned(5, &(self, self.modified(), self.counted_subdirectories))
-        } else if let Some(modified_ms) = self.modified_ms {
-            versioned(4, &(self, modified_ms))
-        } else if self.reserved_entries != 0 {
-            versioned(3, self)
-        } else if self.since != Revision::default() {
-            versioned(2, &(self.sums(), self.since))
-        } else {
-            versioned(1, &self.sums())
-        }
+        let fields = (self, self.modified(), self.counted_subdirectories, self.changes);
+        versioned(Self::VERSION, &fields)
+    }
+
+    fn encode_before_upgrade(&self) -> Vec<u8> {
+        old_rows::encode_total(self)
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, String> {
-        match bytes.split_first() {
-            Some((6, rest)) => decode_postcard(rest).map(|(mut total, modified, counted, changes): (Self, _, _, _)| {
-                total.set_modified(modified);
-                (total.counted_subdirectories, total.changes) = (counted, changes);
-                total
-            }),
-            Some((5, rest)) => decode_postcard(rest).map(|(mut total, modified, counted): (Self, _, _)| {
-                total.set_modified(modified);
-                total.counted_subdirectories = counted;
-                total
-            }),
-            Some((4, rest)) => decode_postcard(rest).map(|(total, ms)| Self {
-                modified_ms: Some(ms),
-                ..total
-            }),
-            Some((3, rest)) => decode_postcard(rest),
-            Some((2, rest)) => decode_postcard(rest).map(|(sums, since)| Self::of(sums, since)),
-            Some((1, rest)) => decode_postcard(rest).map(|sums| Self::of(sums, Revision::default())),
-            _ => Err(unknown_version(bytes)),
-        }
+        let Some((&Self::VERSION, rest)) = bytes.split_first() else {
+            return old_rows::decode_total(bytes);
+        };
+        let (mut total, modified, counted, changes): (Self, _, _, _) = decode_postcard(rest)?;
+        total.set_modified(modified);
+        (total.counted_subdirectories, total.changes) = (counted, changes);
+        Ok(total)
     }
 }

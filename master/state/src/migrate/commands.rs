@@ -13,12 +13,20 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Command, DecodeError> {
         Some((26, rest)) => messages::decode(rest)?,
         Some((3, rest)) => {
             let ((name, registration), root) = (messages::decode(rest)?, FIRST_ROOT);
-            return Ok(Command::RegisterServer { name, root, registration });
+            return Ok(Command::RegisterServer {
+                name,
+                root,
+                registration,
+            });
         }
         _ => return messages::decode(bytes),
     };
     let fields = CommandFields::default();
-    Ok(Command::Client { sender, request, fields })
+    Ok(Command::Client {
+        sender,
+        request,
+        fields,
+    })
 }
 
 impl Sender {

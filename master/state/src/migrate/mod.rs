@@ -7,6 +7,8 @@
 //! |---|---|
 //! | `commands` | the older forms of logged commands |
 //! | `levels` | the rules that the feature levels up to 5 have added |
+//! | `old_rows` | the older encodings of inodes and totals |
 
 pub(crate) mod commands;
 pub(crate) mod levels;
+pub(crate) mod old_rows;

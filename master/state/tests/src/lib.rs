@@ -85,7 +85,11 @@ pub const CLUSTER: ClusterId = ClusterId([7; 16]);
 /// Returns the log entry for a client's command without optional fields.
 pub fn sent_by(sender: Sender, request: ClientRequest) -> Command {
     let fields = gabion_protocol::messages::master::CommandFields::default();
-    Command::Client { sender, request, fields }
+    Command::Client {
+        sender,
+        request,
+        fields,
+    }
 }
 
 /// A state machine alone, driven as the Raft adaptor drives it.
@@ -157,7 +161,7 @@ impl Machine {
     pub fn register(&mut self, name: &str, server: Option<u32>, life: u8, boot: u64) -> Result<Outcome, Refusal> {
         self.apply(&Command::RegisterServer {
             name: name.to_owned(),
-root: gabion_protocol::keys::FIRST_ROOT,
+            root: gabion_protocol::keys::FIRST_ROOT,
             registration: Registration {
                 server: server.map(ServerId),
                 incarnation: Incarnation([life; 16]),
@@ -246,15 +250,18 @@ impl Client {
     }
 
     pub fn request(&self, sequence: u64, answered_below: u64, op: ClientCommand) -> Command {
-        sent_by(Sender::unknown(), ClientRequest {
-            request: RequestId {
-                session: self.session,
-                sequence,
+        sent_by(
+            Sender::unknown(),
+            ClientRequest {
+                request: RequestId {
+                    session: self.session,
+                    sequence,
+                },
+                answered_below,
+                wall_ms: 5,
+                op,
             },
-            answered_below,
-            wall_ms: 5,
-            op,
-        })
+        )
     }
 
     pub fn run(&mut self, machine: &mut Machine, op: ClientCommand) -> Result<Outcome, Refusal> {

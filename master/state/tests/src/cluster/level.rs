@@ -30,6 +30,52 @@ fn a_command_that_needs_the_upgrade_changes_nothing_and_may_be_repeated() {
 }
 
 #[test]
+fn finishing_the_upgrade_converts_listed_pins_and_a_prune_in_progress() {
+    let mut machine = Machine::new();
+    let mut client = Client::new(&machine, 1);
+    let snapshot = |name: &str| (path("/d"), name.to_owned());
+    for kept in ["kept", "removed"] {
+        client.put(&mut machine, &format!("/d/{kept}"), 1);
+        let (path, name) = snapshot(kept);
+        client
+            .run(&mut machine, ClientCommand::CreateSnapshot { path, name })
+            .unwrap();
+    }
+    client.run(&mut machine, remove("/d/kept", false)).unwrap();
+    client.run(&mut machine, remove("/d/removed", false)).unwrap();
+    let (directory, name) = snapshot("removed");
+    client
+        .run(&mut machine, ClientCommand::RemoveSnapshot { path: directory, name })
+        .unwrap();
+    let has_old_forms = |machine: &Machine| {
+        let pins = key::get(&machine.rows, &key::SnapshotRefsKey).unwrap();
+        let pruning = key::get(&machine.rows, &key::PruningKey).unwrap();
+        [matches!(pins, Some(key::SnapshotRefs::Listed(_))), pruning.is_some()]
+    };
+    assert_eq!(has_old_forms(&machine), [true; 2]);
+
+    machine.apply(&Command::SetLevel { level: LEVEL_KNOWN }).0.unwrap();
+    assert_eq!(has_old_forms(&machine), [false; 2]);
+    assert!(key::get(&machine.rows, &key::PruneRequestKey).unwrap().is_some());
+    machine.check();
+    while machine.tick(0) {}
+    // Without a request, this also checks that history holds only what the remaining snapshot sees.
+    assert!(key::get(&machine.rows, &key::PruneRequestKey).unwrap().is_none());
+    machine.check();
+    read::stat(&machine.rows, &path("/d/.snapshot/kept/kept")).unwrap();
+}
+
+#[test]
+fn only_an_upgraded_cluster_writes_the_newest_encodings() {
+    for (level, is_newest) in [(LEVEL_KNOWN - 1, false), (LEVEL_KNOWN, true)] {
+        let mut machine = at_level(level);
+        let ino = entry(Client::new(&machine, 1).run(&mut machine, mkdir("/d"))).ino;
+        let versions = [InodeKey(ino).encode(), TotalKey(ino).encode()].map(|row| machine.rows.0[&row][0]);
+        assert_eq!(versions.map(|version| version == 6), [is_newest; 2]);
+    }
+}
+
+#[test]
 fn a_program_that_does_not_know_the_level_stops() {
     let machine = at_level(LEVEL_KNOWN + 1);
     let at = LogAt {

@@ -204,7 +204,7 @@ fn internal() -> impl Strategy<Value = Command> {
         (proptest::option::of(server()), 0u8..4, 0u64..3, 1u8..6).prop_map(|(server, life, boot, name)| {
             Command::RegisterServer {
                 name: format!("c{name}"),
-root: gabion_protocol::keys::FIRST_ROOT,
+                root: gabion_protocol::keys::FIRST_ROOT,
                 registration: Registration {
                     server,
                     incarnation: Incarnation([life; 16]),

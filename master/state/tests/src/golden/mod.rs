@@ -79,7 +79,8 @@ impl Golden {
     where
         K::Value: PartialEq + std::fmt::Debug,
     {
-        let (key_bytes, value_bytes) = (key.encode(), value.encode());
+        let (key_bytes, value_bytes) = (key.encode(), value.encode_before_upgrade());
+        assert_eq!(K::Value::decode(&value.encode()).as_ref(), Ok(value));
         assert_eq!(K::decode(&key_bytes).as_ref(), Some(key));
         assert_eq!(K::Value::decode(&value_bytes).as_ref(), Ok(value));
         assert_eq!(row_decodes(&key_bytes, &value_bytes), Ok(K::KIND));
@@ -357,7 +358,15 @@ fn commands(golden: &mut Golden) {
     let name = "c3".to_owned();
     let old = (name.clone(), registration.clone());
     let root = gabion_protocol::keys::FIRST_ROOT;
-    golden.old_command("register_server", (3, &old), &Command::RegisterServer { name, root, registration });
+    golden.old_command(
+        "register_server",
+        (3, &old),
+        &Command::RegisterServer {
+            name,
+            root,
+            registration,
+        },
+    );
     let (server, done) = (SERVER, vec![(CHUNK, NUMBER)]);
     golden.command("replicas_dropped", &Command::ReplicasDropped { server, done });
     let found = vec![Found {
