@@ -6,6 +6,10 @@ use std::{fmt, io};
 use gabion_protocol::path::PathError;
 use gabion_protocol::{Action, ErrorCode, FsPath, WireError};
 
+/// The exit code of a command that has done only a part of its work.
+#[cfg(feature = "terminal")]
+pub(crate) const PARTIAL: u8 = 8;
+
 /// Why an operation failed, what was tried, and what to do next.
 ///
 /// Programs branch on what it `is_…` or on [`Error::code`]; people read [`Error::report`].
@@ -57,6 +61,9 @@ pub(crate) enum Cause {
     LocalAccess,
     /// The reader of a pipe has closed it.
     ClosedPipe,
+    /// A command has done a part of its work, and must not simply be repeated.
+    #[cfg(feature = "terminal")]
+    Partial,
 }
 
 impl Error {
@@ -131,7 +138,8 @@ impl Error {
     /// do next.
     #[must_use]
     pub fn report(&self) -> String {
-        self.0.details.report()
+        let (name, _) = self.name_and_exit_code();
+        self.0.details.report().replacen(self.code().name(), name, 1)
     }
 
     /// Returns all that is known about the failure, for programs.
@@ -142,7 +150,7 @@ impl Error {
 
     /// Converts this error into its details, for callers that add to them.
     #[must_use]
-    pub fn into_details(self) -> WireError {
+    pub(crate) fn into_details(self) -> WireError {
         self.0.details
     }
 }
@@ -228,9 +236,28 @@ impl Error {
     pub(crate) fn name_and_exit_code(&self) -> (&'static str, u8) {
         match self.cause() {
             Cause::Usage => ("USAGE", 2),
+            #[cfg(feature = "terminal")]
+            Cause::Partial => ("PARTIAL", PARTIAL),
             Cause::LocalAccess => ("PERMISSION_DENIED", 6),
             Cause::Request | Cause::Refusal | Cause::ClosedPipe => (self.code().name(), self.code().exit_code()),
         }
+    }
+
+    /// Returns this error as the reason why a command has stopped halfway. `done` says how far it got.
+    #[cfg(feature = "terminal")]
+    pub(crate) fn in_part(self, done: impl fmt::Display, help: String) -> Self {
+        let (code, why) = (self.code(), self.0.details.why.as_ref().map(|why| format!(" ({why})")));
+        let cause = if code == ErrorCode::Interrupted {
+            Cause::Refusal
+        } else {
+            Cause::Partial
+        };
+        Self::caused(
+            cause,
+            code,
+            format!("{self}{}; {done}", why.unwrap_or_default()),
+            Some(help),
+        )
     }
 
     /// Returns the error in one line, with its name.
@@ -248,24 +275,16 @@ impl Error {
 
     /// Whether every other file would fail too, so that it is useless to continue.
     pub(crate) fn concerns_all(&self) -> bool {
-        match self.cause() {
-            Cause::Request => concerns_all(self.details()),
-            Cause::ClosedPipe => true,
-            Cause::Refusal | Cause::Usage | Cause::LocalAccess => is_unavailable_or_interrupted(self.exit_code()),
+        match (self.cause(), self.code()) {
+            (Cause::ClosedPipe, _) => true,
+            // The problem is with this one file, not with reaching the cluster.
+            (Cause::Request, _) if self.details().action == Action::Refresh => false,
+            // No master answers, and the user should check what has been done before more is done.
+            (Cause::Request, ErrorCode::OutcomeUnknown) => true,
+            // The cluster refuses the key altogether. A denial is different, because the key may be granted other paths.
+            (Cause::Request, ErrorCode::WrongKey | ErrorCode::WrongCluster | ErrorCode::WrongVersion) => true,
+            _ => is_unavailable_or_interrupted(self.exit_code()),
         }
-    }
-}
-
-/// Whether the error of a request would affect the requests for all other files too.
-pub(crate) fn concerns_all(error: &WireError) -> bool {
-    match error.code {
-        // The problem is with this one file, not with reaching the cluster.
-        _ if error.action == Action::Refresh => false,
-        // No master answers, and the user should check what has been done before more is done.
-        ErrorCode::OutcomeUnknown => true,
-        // The cluster refuses the key altogether. A denial is different, because the key may be granted other paths.
-        ErrorCode::WrongKey | ErrorCode::WrongCluster | ErrorCode::WrongVersion => true,
-        code => is_unavailable_or_interrupted(code.exit_code()),
     }
 }
 

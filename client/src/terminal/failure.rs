@@ -11,17 +11,15 @@ use crate::base::error::{self, Cause};
 use crate::procedures::Outcome;
 
 /// Exit code of a command that did a part of its work, or left something degraded.
-pub const PARTIAL: u8 = 8;
+pub const PARTIAL: u8 = error::PARTIAL;
 /// Exit code of a command the user stopped.
 pub const INTERRUPTED: u8 = 130;
 
 /// Why a command failed.
 #[derive(Debug)]
 pub enum Failure {
-    /// The cluster returned an error, or could not be reached.
-    Cluster(Box<WireError>),
-    /// The tool itself or this machine found the error.
-    Here(Box<Refusal>),
+    /// The cluster or this machine has reported an error.
+    Error(Error),
     /// Everything was reported already; only the exit code is left.
     Told {
         /// The exit code.
@@ -29,19 +27,6 @@ pub enum Failure {
     },
     /// The reader of standard output is gone, so that nothing needs to be reported.
     ReaderGone,
-}
-
-/// An error of this machine, or in what the user asked for.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Refusal {
-    /// A word for scripts, in the style of [`ErrorCode::name`].
-    pub name: &'static str,
-    /// The exit code.
-    pub exit_code: u8,
-    /// What failed, and why.
-    pub message: String,
-    /// What a person may do next.
-    pub help: Option<String>,
 }
 
 impl Failure {
@@ -98,19 +83,10 @@ impl Failure {
     /// code.
     #[must_use]
     pub fn in_part(self, done: impl Display, help: impl Into<String>) -> Self {
-        let (name, exit_code) = match self.is_interrupt() {
-            true => (self.name(), INTERRUPTED),
-            false => ("PARTIAL", PARTIAL),
-        };
-        let why = match self {
-            Self::Cluster(error) => match error.why {
-                Some(why) => format!("{} ({why})", error.message),
-                None => error.message,
-            },
-            Self::Here(refusal) => refusal.message,
-            Self::Told { .. } | Self::ReaderGone => return self,
-        };
-        Self::refusal(name, exit_code, format!("{why}; {done}"), Some(help.into()))
+        match self {
+            Self::Error(error) => Self::Error(error.in_part(done, help.into())),
+            Self::Told { .. } | Self::ReaderGone => self,
+        }
     }
 
     /// Creates the failure for a command that the user stopped.
@@ -119,21 +95,11 @@ impl Failure {
         Error::cancelled().into()
     }
 
-    fn refusal(name: &'static str, exit_code: u8, message: impl Into<String>, help: Option<String>) -> Self {
-        Self::Here(Box::new(Refusal {
-            name,
-            exit_code,
-            message: message.into(),
-            help,
-        }))
-    }
-
     /// Returns the exit code of a command that ends with this failure.
     #[must_use]
     pub fn exit_code(&self) -> u8 {
         match self {
-            Self::Cluster(error) => error.code.exit_code(),
-            Self::Here(refusal) => refusal.exit_code,
+            Self::Error(error) => error.exit_code(),
             Self::Told { exit_code } => *exit_code,
             Self::ReaderGone => 0,
         }
@@ -143,8 +109,7 @@ impl Failure {
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
-            Self::Cluster(error) => error.code.name(),
-            Self::Here(refusal) => refusal.name,
+            Self::Error(error) => error.name_and_exit_code().0,
             Self::Told { .. } => "FAILED",
             Self::ReaderGone => "READER_GONE",
         }
@@ -153,29 +118,18 @@ impl Failure {
     /// Replaces the advice by `help` if the cluster returned this `code`: a command knows its own options better than a
     /// master does.
     #[must_use]
-    pub fn advise(mut self, code: ErrorCode, help: &str) -> Self {
-        if let Self::Cluster(error) = &mut self
-            && error.code == code
-        {
-            error.help = Some(help.to_owned());
+    pub fn advise(self, code: ErrorCode, help: &str) -> Self {
+        match self {
+            Self::Error(error) if error.cause() == Cause::Request => Self::Error(error.advise(code, help)),
+            other => other,
         }
-        self
     }
 
     /// Returns the whole failure as a terminal shows it, or `None` if there is nothing left to report.
     #[must_use]
     pub fn report(&self) -> Option<String> {
         match self {
-            Self::Cluster(error) => Some(error.report()),
-            Self::Here(refusal) => {
-                let help = refusal.help.as_ref().map(|help| format!("\n  help   {help}"));
-                Some(format!(
-                    "error[{}]: {}{}",
-                    refusal.name,
-                    refusal.message,
-                    help.unwrap_or_default()
-                ))
-            }
+            Self::Error(error) => Some(error.report()),
             Self::Told { .. } | Self::ReaderGone => None,
         }
     }
@@ -194,8 +148,7 @@ impl Failure {
     #[must_use]
     pub fn line(&self) -> String {
         match self {
-            Self::Cluster(error) => format!("[{}] {}", error.code, error.message),
-            Self::Here(refusal) => format!("[{}] {}", refusal.name, refusal.message),
+            Self::Error(error) => error.line(),
             Self::Told { exit_code } => format!("exit code {exit_code}"),
             Self::ReaderGone => "standard output was closed".to_owned(),
         }
@@ -206,8 +159,8 @@ impl Failure {
     pub fn concerns_all(&self) -> bool {
         match self {
             Self::ReaderGone => true,
-            Self::Cluster(error) => error::concerns_all(error),
-            Self::Told { .. } | Self::Here(_) => error::is_unavailable_or_interrupted(self.exit_code()),
+            Self::Error(error) => error.concerns_all(),
+            Self::Told { .. } => error::is_unavailable_or_interrupted(self.exit_code()),
         }
     }
 
@@ -227,19 +180,15 @@ impl Failure {
 
 impl From<WireError> for Failure {
     fn from(error: WireError) -> Self {
-        Self::Cluster(Box::new(error))
+        Self::Error(error.into())
     }
 }
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         match error.cause() {
-            Cause::Request => error.into_details().into(),
             Cause::ClosedPipe => Self::ReaderGone,
-            Cause::Refusal | Cause::Usage | Cause::LocalAccess => {
-                let ((name, exit_code), details) = (error.name_and_exit_code(), error.into_details());
-                Self::refusal(name, exit_code, details.message, details.help)
-            }
+            _ => Self::Error(error),
         }
     }
 }
@@ -286,12 +235,6 @@ impl Tally {
         self.failed.last().is_some_and(|(_, failure)| failure.concerns_all())
     }
 
-    /// Whether nothing has failed or was skipped.
-    #[must_use]
-    pub fn is_clean(&self) -> bool {
-        self.failed.is_empty() && self.skipped == 0
-    }
-
     /// Ends the command. If there was only one thing and it failed, its failure is returned as it is. If there were
     /// several, each failure is listed with `say`. `verb` completes the sentence `2 of 7 files could not be …`.
     ///
@@ -299,7 +242,7 @@ impl Tally {
     /// [`Failure`] if anything failed: with exit code 8, or with the common code of all failures if nothing succeeded.
     pub fn finish(mut self, noun: &str, verb: &str, say: &mut dyn FnMut(&str)) -> Result<(), Failure> {
         let total = self.done + self.failed.len() as u64 + self.skipped;
-        if self.is_clean() {
+        if self.failed.is_empty() && self.skipped == 0 {
             return Ok(());
         }
         if total == 1
@@ -331,7 +274,9 @@ impl Tally {
                 "  skipped {} after the last error",
                 super::text::count(self.skipped, noun)
             ));
-            if let Failure::Cluster(error) = last {
+            if let Failure::Error(error) = last
+                && error.cause() == Cause::Request
+            {
                 // The attempts and the advice: once, not for every file.
                 say(&error.report());
             }

@@ -23,7 +23,7 @@ pub mod people {
 // For Gabion's own programs: no part of the stable API.
 #[doc(hidden)]
 pub use events::show_events;
-pub use failure::{Failure, Refusal, Tally};
+pub use failure::{Failure, Tally};
 #[doc(hidden)]
 pub use gabion_terminal::{Columns, ago, or_dash};
 pub use gabion_terminal::{progress, text, time};
