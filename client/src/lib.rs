@@ -100,7 +100,7 @@ pub mod terminal;
 #[cfg(test)]
 mod tests;
 
-pub use api::admin::{CompactionStatus, Operator, ScrubStarted, StateExport, StoredExtent};
+pub use api::admin::{CompactionStatus, Operator, ScrubStarted, StoredExtent};
 #[doc(hidden)]
 pub use api::buffered;
 pub use api::builder::ClientBuilder;
@@ -168,7 +168,6 @@ pub use gabion_protocol::{
     Action, ChunkId, ClusterId, ErrorCause, ErrorCode, FsPath, Generation, HolderId, IdParseError, Ino, MasterId,
     ReplicaNumber, ServerId, StateTime, Timeline, UploadGeneration, VolumeId, WireError,
 };
-pub use local::blocking::local_crc;
 #[doc(hidden)]
 pub use local::name_encoding;
 #[doc(hidden)]

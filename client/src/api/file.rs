@@ -239,28 +239,16 @@ impl File {
         length: Option<u64>,
         options: ChangeOptions,
     ) -> Result<Metadata, Error> {
-        self.write_ranges_after(ranges, length, options, async { Ok(()) }).await
+        self.mutate_ranges(ranges, length, options, None, async { Ok(()) })
+            .await
     }
 
     /// Writes as [`Self::write_ranges`] does, but changes the file only after `turn` has succeeded. Large amounts of bytes
     /// travel meanwhile: so several writes can be under way, and still appear in their order.
+    /// `times` has the same effect as in [`Client::mutate`].
     ///
     /// # Errors
     /// As [`Self::write_ranges`], or the error of `turn`, after which nothing is changed.
-    pub async fn write_ranges_after(
-        &self,
-        ranges: Vec<RangeWrite>,
-        length: Option<u64>,
-        options: ChangeOptions,
-        turn: impl Future<Output = Result<(), Error>> + Send,
-    ) -> Result<Metadata, Error> {
-        self.mutate_ranges(ranges, length, options, None, turn).await
-    }
-
-    /// Writes as [`Self::write_ranges_after`] does. `times` has the same effect as in [`Client::mutate`].
-    ///
-    /// # Errors
-    /// As [`Self::write_ranges_after`] and [`Client::mutate`].
     #[doc(hidden)]
     pub async fn mutate_ranges(
         &self,

@@ -28,7 +28,7 @@ pub(crate) async fn on_disk_thread<T: Send + 'static>(
 ///
 /// # Errors
 /// The error of the system if the file cannot be read.
-pub async fn local_crc(
+pub(crate) async fn local_crc(
     file: Arc<File>,
     offset: u64,
     length: u64,

@@ -10,8 +10,6 @@
 //! | [`mirror`] | keep a directory up to date with one in another cluster |
 //! | [`backup`] | back up the masters' metadata |
 //! | [`salvage`] | rebuild files from chunks that the masters have lost |
-//! | [`upgrade`] | find the next safe step of a rolling upgrade |
-//! | [`root_rotation`] | replace the root key, step by step |
 //!
 //! A procedure that changes files has two parts. Planning changes nothing, and returns a plan that you can inspect.
 //! Applying the plan makes the changes, continues when single files fail, and reports those in an [`Outcome`].
@@ -47,18 +45,21 @@ pub mod mirror;
 mod next_step;
 mod outcome;
 mod permissions;
+#[doc(hidden)]
 pub mod root_rotation;
 pub mod salvage;
 pub mod snapshot;
 pub mod sync;
 pub mod transfer;
 mod tree;
+#[doc(hidden)]
 pub mod upgrade;
 pub mod upload;
 pub mod versions;
 
 pub use control::{Control, Event};
 pub use filter::Filter;
+#[doc(hidden)]
 pub use next_step::{Action, NextStep};
 pub use outcome::Outcome;
 pub use tree::listing::Selection;

@@ -10,6 +10,7 @@ use tokio::io::{AsyncReadExt as _, AsyncSeekExt as _, SeekFrom};
 use super::fakes::{CHUNK, Cluster, Mood};
 use super::waiting::{SHORT_WAIT, cancel_when, unless_hung, until};
 use super::writes::content;
+use crate::data::read::writer::WriteOut;
 use crate::policy::latency::{HEDGE_DELAY_MAX, HEDGE_DELAY_MIN};
 use crate::{Client, CreateOptions, DownloadOptions, Error};
 
@@ -437,7 +438,8 @@ async fn a_full_local_disk_is_told() {
     let (_cluster, client, _) = stored(100_000).await;
     let full = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
     let file = client.open(&path()).await.unwrap();
-    let error = file.download_to(full, |_| ()).await.unwrap_err();
+    let downloading = file.download_after(Default::default(), full, WriteOut::Later, |_| ());
+    let error = downloading.await.unwrap_err();
     assert_eq!(
         (error.code(), error.exit_code()),
         (ErrorCode::NoSpace, 9),

@@ -10,7 +10,6 @@ use anyhow::{Context, Result, ensure};
 use gabion_client::terminal::Columns;
 use gabion_client::{Client, Config, FsPath};
 use gabion_protocol::config::Size;
-use gabion_protocol::messages::master::Admin;
 
 use crate::files::{self, file};
 use crate::machine;
@@ -142,7 +141,7 @@ async fn snapshot(client: &Client) -> Result<f64> {
         let is_built = client.operator().status().await?.snapshot >= Some(wanted);
         // The leader ignores the request while it builds an earlier snapshot, so it is repeated.
         if !is_built {
-            client.admin(Admin::Snapshot).await?;
+            client.operator().build_snapshot().await?;
         }
         Ok(is_built)
     };

@@ -133,7 +133,7 @@ fn ranges_beyond_every_limit_of_one_step_reach_a_file_that_is_kept_open() {
             bytes: content::bytes(9, MIB).into(),
         }];
         let failed = async { Err(gabion_client::Error::new(ErrorCode::LimitExceeded, "the write before")) };
-        file.write_ranges_after(late, Some(MIB), plain(), failed)
+        file.mutate_ranges(late, Some(MIB), plain(), None, failed)
             .await
             .unwrap_err();
         assert!(read(&client, made.entry.ino).await == model);

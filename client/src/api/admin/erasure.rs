@@ -132,7 +132,7 @@ impl Operator {
     ///
     /// # Errors
     /// The reason why the leader refuses a stripe; otherwise as [`Self::set_erasure_policy`].
-    pub async fn attach_stripes(&self, stripes: Vec<LostStripe>) -> Result<(), Error> {
+    pub(crate) async fn attach_stripes(&self, stripes: Vec<LostStripe>) -> Result<(), Error> {
         let answer = self
             .state
             .masters

@@ -38,7 +38,7 @@ use crate::data::state::ClientState;
 use crate::policy::chain::ProbeResult;
 use crate::{Client, Error, ReplicaCheck};
 pub use erasure::StoredExtent;
-pub use recovery::StateExport;
+pub(crate) use recovery::StateExport;
 pub use scrub::ScrubStarted;
 
 /// Longest time for reading one chunk again from a busy disk.
@@ -76,16 +76,6 @@ impl Client {
         Operator {
             state: Arc::clone(&self.state),
         }
-    }
-
-    /// Carries out an operator's request whose reply contains nothing but success. [`Operator`] has a call for each of
-    /// them.
-    ///
-    /// # Errors
-    /// [`ErrorCode::WrongRole`] without the key of an operator, the reason why the leader refuses `request`, and any
-    /// error of reaching the masters ([`Error`]).
-    pub async fn admin(&self, request: Admin) -> Result<(), Error> {
-        self.operator().request(request, "cannot run the admin request").await
     }
 }
 

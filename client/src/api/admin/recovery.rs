@@ -21,7 +21,7 @@ const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
 /// A copy of its state that a master keeps for a backup, from [`Operator::export_state`]. The master removes it after five
 /// minutes without a request.
 #[derive(Debug)]
-pub struct StateExport {
+pub(crate) struct StateExport {
     operator: Operator,
     master: MasterId,
     number: u64,
@@ -31,7 +31,7 @@ pub struct StateExport {
 impl StateExport {
     /// Returns what the copy contains.
     #[must_use]
-    pub fn manifest(&self) -> &Manifest {
+    pub(crate) fn manifest(&self) -> &Manifest {
         &self.manifest
     }
 
@@ -39,7 +39,7 @@ impl StateExport {
     ///
     /// # Errors
     /// Any error of reaching that master ([`Error`]), also if it has restarted.
-    pub async fn read(&self, file: u32, offset: u64) -> Result<Bytes, Error> {
+    pub(crate) async fn read(&self, file: u32, offset: u64) -> Result<Bytes, Error> {
         let export = self.number;
         let answer = self
             .operator
@@ -50,7 +50,7 @@ impl StateExport {
     }
 
     /// Tells the master to remove the copy. If the master cannot be reached, it does that by itself later.
-    pub async fn release(self) {
+    pub(crate) async fn release(self) {
         let request = BackupRequest::Release { export: self.number };
         if let Err(error) = self.operator.ask_about_export(self.master, request).await {
             tracing::debug!(%error, "failed to remove the temporary metadata export on a master");
@@ -64,7 +64,7 @@ impl Operator {
     /// # Errors
     /// [`ErrorCode::Busy`] if the master does not reach `index` within [`crate::Config::wait`],
     /// [`ErrorCode::WrongRole`] without the key of an operator, and any error of reaching it.
-    pub async fn export_state(&self, master: MasterId, index: u64) -> Result<StateExport, Error> {
+    pub(crate) async fn export_state(&self, master: MasterId, index: u64) -> Result<StateExport, Error> {
         let (export, until) = (random(), Instant::now() + self.state.config.wait);
         let mut files = Vec::new();
         loop {
@@ -110,7 +110,7 @@ impl Operator {
     /// # Errors
     /// [`ErrorCode::WrongRole`] without the key of an operator, and any
     /// error of reaching the masters ([`Error`]).
-    pub async fn record_backup(&self) -> Result<(), Error> {
+    pub(crate) async fn record_backup(&self) -> Result<(), Error> {
         self.request(
             Admin::Backup(BackupRequest::Record),
             "cannot report the backup to the masters",

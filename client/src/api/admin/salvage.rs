@@ -22,7 +22,7 @@ impl Operator {
     ///
     /// # Errors
     /// [`ErrorCode::Unreachable`] or [`ErrorCode::Timeout`] if the chunkserver does not answer, or the error of its disk.
-    pub async fn list_replicas(
+    pub(crate) async fn list_replicas(
         &self,
         server: ServerId,
         after: Option<ChunkId>,
@@ -59,7 +59,7 @@ impl Operator {
     ///
     /// # Errors
     /// [`ErrorCode::WrongRole`] without the key of an operator, and any error of reaching the masters ([`Error`]).
-    pub async fn look_up_chunks(&self, chunks: Vec<(ChunkId, Ino)>) -> Result<Vec<ChunkLookup>, Error> {
+    pub(crate) async fn look_up_chunks(&self, chunks: Vec<(ChunkId, Ino)>) -> Result<Vec<ChunkLookup>, Error> {
         let answer = self.state.masters.admin(Admin::LookUpChunks { chunks }).await;
         unpack!(answer, Response::ChunkLookups(found) => found).context(|| "cannot search for orphaned chunks")
     }
@@ -68,7 +68,7 @@ impl Operator {
     ///
     /// # Errors
     /// As [`Self::look_up_chunks`].
-    pub async fn look_up_inode(&self, ino: Ino, from: u64) -> Result<Option<KnownInode>, Error> {
+    pub(crate) async fn look_up_inode(&self, ino: Ino, from: u64) -> Result<Option<KnownInode>, Error> {
         let answer = self.state.masters.admin(Admin::LookUpInode { ino, from }).await;
         unpack!(answer, Response::KnownInode(found) => found).context(|| format!("cannot look up inode {ino}"))
     }
@@ -76,8 +76,8 @@ impl Operator {
     /// Carries out all `steps`, or none of them.
     ///
     /// # Errors
-    /// [`ErrorCode::Exists`] if a path is taken, [`ErrorCode::Conflict`] if a chunk cannot be adopted, and as
-    /// [`Self::look_up_chunks`].
+    /// [`ErrorCode::Exists`] if a path is taken, [`ErrorCode::Conflict`] if a chunk cannot be adopted,
+    /// [`ErrorCode::WrongRole`] without an operator's key, and any error of reaching the masters ([`Error`]).
     pub async fn salvage(&self, steps: Vec<SalvageStep>) -> Result<(), Error> {
         self.state.masters.command(Op::Salvage(steps)).await?;
         Ok(())

@@ -144,7 +144,7 @@ impl Client {
     ///
     /// # Errors
     /// Any error of reaching the masters ([`Error`]).
-    pub async fn trash_page(&self, after: Option<TrashAfter>, limit: u32) -> Result<TrashPage, Error> {
+    pub(crate) async fn trash_page(&self, after: Option<TrashAfter>, limit: u32) -> Result<TrashPage, Error> {
         let query = Query::Trash { after, limit };
         let answer = self.state.masters.query(query).await;
         unpack!(answer, Response::Trash(page) => page).context(|| "cannot list the trash")

@@ -26,19 +26,13 @@ const QUEUE_PIECES: usize = 1;
 const BACK_MAX: usize = 32;
 
 impl FileReader {
-    /// Writes the whole file into the local `file` from its beginning. `progress` is called with the number of bytes
-    /// read so far. After success the CRC of the whole is the one that the masters have recorded.
+    /// Writes the rest of the file into the local `file`, which already holds its `beginning`. `progress` is called with the number of
+    /// bytes read so far. After success, the CRC of the whole is the one that the masters have recorded.
     ///
     /// # Errors
     /// As [`FileStream::next`], and `ErrorCode::LocalFile` or `ErrorCode::NoSpace` if `file` cannot be written. What
     /// `file` holds after an error is undefined.
-    pub async fn download_to(&self, file: File, progress: impl Fn(u64) + Send + Sync) -> Result<(), Error> {
-        self.download_after(RunningCrc::default(), file, WriteOut::Later, progress)
-            .await
-    }
-
-    /// As [`Self::download_to`], for what follows the `beginning` that `file` holds already.
-    pub(super) async fn download_after(
+    pub(crate) async fn download_after(
         &self,
         beginning: RunningCrc,
         file: File,

@@ -34,7 +34,7 @@ mod place;
 mod read_ahead;
 mod resume;
 mod stream;
-mod writer;
+pub(crate) mod writer;
 
 use std::collections::HashMap;
 use std::sync::Arc;

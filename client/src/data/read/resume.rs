@@ -25,10 +25,10 @@ use super::FileReader;
 use super::options::DownloadOptions;
 use super::place::{self, cannot_write};
 use super::writer::WriteOut;
+use crate::Error;
 use crate::data::edit;
-use crate::local::blocking::on_disk_thread;
+use crate::local::blocking::{local_crc, on_disk_thread};
 use crate::local::pinned_path::PinnedPath;
-use crate::{Error, local_crc};
 
 /// Permissions of a partial file's owner, whatever the target's bits: the next run opens it again.
 const OWNER_WRITES: u32 = 0o600;

@@ -35,7 +35,7 @@ const SAY_AT_ONCE: [u32; 8] = [
 
 /// When the bytes of a file go from the kernel's memory to the disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum WriteOut {
+pub(crate) enum WriteOut {
     /// When the kernel decides to write them.
     Later,
     /// While the rest arrives. They have to be on the disk before the file gets its name, and to write all of them at

@@ -22,9 +22,10 @@ use super::packet::read_packet;
 use super::seals::Seals;
 use super::upload::{Progress, Upload};
 use crate::data::state::ClientState;
+use crate::local::blocking::local_crc;
 use crate::local::cache::CacheFile;
 use crate::local::content_hash::FileState;
-use crate::{Error, FileReader, local_crc};
+use crate::{Error, FileReader};
 
 /// The most stored bytes that are read back at once.
 const COMPARED_BYTES: u64 = 8 << 20;

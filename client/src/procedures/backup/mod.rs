@@ -13,8 +13,9 @@ use gabion_protocol::{mounts, text};
 use self::writer::BackupWriter;
 use super::Control;
 use super::tree::lookup::find_or_nothing;
+use crate::api::admin::StateExport;
 use crate::local::blocking::on_disk_thread;
-use crate::{Client, Error, ErrorCode, FsPath, MasterId, Operator, StateExport, Status};
+use crate::{Client, Error, ErrorCode, FsPath, MasterId, Operator, Status};
 
 /// Parts of a file that are requested at a time.
 const PARTS_IN_FLIGHT: usize = 8;

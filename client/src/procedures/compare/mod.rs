@@ -96,14 +96,6 @@ pub struct Comparison {
     pub took: Duration,
 }
 
-impl Comparison {
-    /// Whether everything could be compared, and nothing differs.
-    #[must_use]
-    pub fn is_equal(&self) -> bool {
-        self.findings.is_empty() && self.unlisted.is_empty() && self.unread.is_empty()
-    }
-}
-
 /// Compares the file or tree `local` with `remote`, which is on the cluster.
 ///
 /// # Errors

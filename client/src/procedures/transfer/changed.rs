@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::context::Context;
+use crate::local::blocking::local_crc;
 use crate::{Error, ErrorCode, FsPath};
 
 /// Returns why an upload of `source` has failed if `file` is shorter by now than the `length` it had.
@@ -37,7 +38,7 @@ pub(super) async fn require_unchanged(
     if after.len() == before.len() && after.modified().ok() == before.modified().ok() {
         return Ok(());
     }
-    let beginning = crate::local_crc(Arc::new(file), 0, before.len(), |_| {}).await;
+    let beginning = local_crc(Arc::new(file), 0, before.len(), |_| {}).await;
     if beginning.map_err(wrong)? == Some(stored) {
         if after.len() > before.len() {
             context.control.note(&format!(
