@@ -7,7 +7,7 @@ use gabion_client::procedures::Control;
 use gabion_client::procedures::parts::find;
 pub(crate) use gabion_client::procedures::parts::is_absent;
 use gabion_client::terminal::{Failure, show_events};
-use gabion_client::{Client, Config, Error, Operator, Settings};
+use gabion_client::{Client, Config, Error, Operator};
 use gabion_protocol::FsPath;
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::messages::master::Entry;
@@ -31,15 +31,12 @@ pub(crate) struct Context {
 impl Context {
     /// Reads the configuration and connects to the cluster as `verb` needs it.
     pub(crate) async fn connect(connection: &Connection, verb: &Verb, stop: Control) -> Result<Self, Failure> {
-        let config = Config::with_settings(Settings {
-            masters: (!connection.masters.is_empty()).then(|| connection.masters.clone()),
-            key_file: connection.key_file.clone(),
-            wait: connection.wait.map(|wait| wait.0),
-        })?
-        .for_recovery_tool()
-        .with_process_umask()
-        .with_tls(connection.tls)
-        .with_bandwidth(verb.bandwidth());
+        let config = connection
+            .cluster
+            .config()?
+            .for_recovery_tool()
+            .with_process_umask()
+            .with_bandwidth(verb.bandwidth());
         let (timeout, own_config) = (config.wait, config.clone());
         let client = match verb {
             Verb::Admin(admin) if admin.works_without_leader() => Client::connect_lazily(config).await?,

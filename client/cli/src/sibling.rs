@@ -6,9 +6,10 @@ use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
 use gabion_client::terminal::Failure;
+use gabion_options::ClusterOptions;
 use gabion_protocol::ErrorCode;
 
-use crate::args::{Arguments, Connection, Serve, Verb};
+use crate::args::{Arguments, Serve, Verb};
 
 /// Replaces this process by the program that carries out the command. Returns only if the command is one of `gabion`
 /// itself, or the program cannot be started.
@@ -28,7 +29,7 @@ pub(crate) fn hand_over(arguments: &Arguments) -> Result<(), Failure> {
     };
     let verb = matches!(arguments.verb, Verb::Import(_)).then_some("import");
     let quiet = arguments.connection.quiet.then_some("--quiet");
-    let error = command(program, &arguments.connection)
+    let error = command(program, &arguments.connection.cluster)
         .args(verb)
         .args(quiet)
         .args(words)
@@ -45,7 +46,7 @@ pub(crate) fn hand_over(arguments: &Arguments) -> Result<(), Failure> {
 
 /// Returns a command that starts `program` with the common options. The program beside this one is preferred to one in
 /// `PATH`, because it is of the same release.
-fn command(program: &str, connection: &Connection) -> Command {
+fn command(program: &str, cluster: &ClusterOptions) -> Command {
     let beside = std::env::current_exe().map(|own| own.with_file_name(program));
     let mut command = Command::new(
         beside
@@ -53,16 +54,16 @@ fn command(program: &str, connection: &Connection) -> Command {
             .filter(|path| path.exists())
             .unwrap_or_else(|| program.into()),
     );
-    if !connection.masters.is_empty() {
-        command.env("GABION_MASTERS", connection.masters.join(","));
+    if !cluster.masters.is_empty() {
+        command.env("GABION_MASTERS", cluster.masters.join(","));
     }
-    if let Some(key_file) = &connection.key_file {
+    if let Some(key_file) = &cluster.key_file {
         command.env("GABION_KEY_FILE", key_file);
     }
-    if let Some(wait) = connection.wait {
+    if let Some(wait) = cluster.wait {
         command.env("GABION_WAIT", format!("{}ms", wait.millis()));
     }
-    if let Some(tls) = connection.tls {
+    if let Some(tls) = cluster.tls {
         command.env("GABION_TLS", tls.to_string());
     }
     command

@@ -101,7 +101,7 @@ pub fn run_command<'a>(
     stop: BoxFuture<'a, ()>,
 ) -> LocalBoxFuture<'a, Result<(), Failure>> {
     let mut arguments = Arguments::try_parse_from(words).expect("the command line is valid");
-    arguments.common.cluster.given_config = Some(config);
+    arguments.common.given_config = Some(config);
     run(arguments, stop.map(Ok).boxed()).boxed_local()
 }
 

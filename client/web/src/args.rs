@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 
 use clap::{Args, Parser};
-use gabion_client::{ClientTls, Config, Error, FsPath, Settings};
+use gabion_client::FsPath;
+use gabion_options::ClusterOptions;
 use gabion_protocol::config::Span;
 use reqwest::Url;
 
@@ -47,8 +48,8 @@ pub(crate) struct Arguments {
     pub(crate) quiet: bool,
     #[command(flatten)]
     pub(crate) provider: ProviderOptions,
-    #[command(flatten)]
-    pub(crate) cluster: Cluster,
+    #[command(flatten, next_help_heading = "Common options")]
+    pub(crate) cluster: ClusterOptions,
 }
 
 #[derive(Debug, Args)]
@@ -75,34 +76,6 @@ pub(crate) struct ProviderOptions {
     /// Ask the provider about a person again after this time
     #[arg(long, value_name = "TIME", default_value = "1h")]
     pub(crate) recheck: Span,
-}
-
-#[derive(Debug, Args)]
-#[command(next_help_heading = "Common options")]
-pub(crate) struct Cluster {
-    /// Client addresses of the masters; one running master is enough [env: GABION_MASTERS]
-    #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',')]
-    masters: Vec<String>,
-    /// Key file with which to access the cluster [env: GABION_KEY_FILE]
-    #[arg(long, value_name = "FILE")]
-    key_file: Option<PathBuf>,
-    /// How long to keep retrying while the cluster is unavailable [env: GABION_WAIT] [default: 30s]
-    #[arg(long, value_name = "TIME")]
-    wait: Option<Span>,
-    /// Set to require to refuse connections to the cluster without TLS [env: GABION_TLS] [default: auto]
-    #[arg(long, value_name = "auto|require")]
-    tls: Option<ClientTls>,
-}
-
-impl Cluster {
-    pub(crate) fn config(&self) -> Result<Config, Error> {
-        let settings = Settings {
-            masters: (!self.masters.is_empty()).then(|| self.masters.clone()),
-            key_file: self.key_file.clone(),
-            wait: self.wait.map(|wait| wait.0),
-        };
-        Ok(Config::with_settings(settings)?.with_tls(self.tls))
-    }
 }
 
 /// Parses an address whose traffic nobody else can read.

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
+use gabion_client::Client;
 use gabion_client::terminal::{Failure, Format};
-use gabion_client::{Client, Config, Settings};
-use gabion_protocol::config::Span;
+use gabion_options::ClusterOptions;
 use gabion_protocol::process;
 
 use crate::verify::{backup, masters, offline, replicas, tree};
@@ -99,18 +99,8 @@ struct Arguments {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Common options")]
 struct Common {
-    /// Client addresses of the masters; one reachable master is enough [env: GABION_MASTERS]
-    #[arg(long, global = true, value_name = "HOST:PORT,…", value_delimiter = ',')]
-    masters: Vec<String>,
-    /// Path to your key file [env: GABION_KEY_FILE]
-    #[arg(long, global = true, value_name = "FILE")]
-    key_file: Option<PathBuf>,
-    /// How long to keep retrying while the cluster is unavailable [env: GABION_WAIT] [default: 30s]
-    #[arg(long, global = true, value_name = "TIME")]
-    wait: Option<Span>,
-    /// Set to require to refuse connections to the cluster without TLS [env: GABION_TLS] [default: auto]
-    #[arg(long, global = true, value_name = "auto|require")]
-    tls: Option<gabion_client::ClientTls>,
+    #[command(flatten)]
+    cluster: ClusterOptions,
     /// Output format: table, json or jsonl (one JSON document per line)
     #[arg(short, long, global = true, value_name = "FORMAT", default_value = "table")]
     output: Format,
@@ -186,13 +176,7 @@ fn run(arguments: Arguments) -> Result<(), Failure> {
 }
 
 async fn ask(common: Common, check: Check) -> Result<(), Failure> {
-    let config = Config::with_settings(Settings {
-        masters: (!common.masters.is_empty()).then_some(common.masters),
-        key_file: common.key_file,
-        wait: common.wait.map(|wait| wait.0),
-    })?
-    .for_recovery_tool()
-    .with_tls(common.tls);
+    let config = common.cluster.config()?.for_recovery_tool();
     let wait = config.wait;
     let client = Client::connect(config).await?;
     let (format, quiet) = (common.output, common.quiet);

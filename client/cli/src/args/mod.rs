@@ -14,11 +14,11 @@ mod sibling;
 pub(crate) mod space;
 pub(crate) mod top;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use clap::{Args, Parser, Subcommand};
 use gabion_client::terminal::Failure;
-use gabion_protocol::config::Span;
+use gabion_options::ClusterOptions;
 use gabion_protocol::{ErrorCode, FsPath};
 
 pub(crate) use admin::chunk::{Chunk, ChunkList, ChunkRepair, ChunkShow};
@@ -82,23 +82,12 @@ pub(crate) struct Arguments {
     pub(crate) verb: Verb,
 }
 
-/// How to reach the cluster, and how much to say. The variables are read with the configuration's files, where an
-/// empty one counts as unset.
+/// How to reach the cluster, and how much to print.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Common options")]
 pub(crate) struct Connection {
-    /// Addresses of the masters' client ports; one reachable master is enough [env: GABION_MASTERS]
-    #[arg(long, global = true, value_name = "HOST:PORT,…", value_delimiter = ',')]
-    pub(crate) masters: Vec<String>,
-    /// File that contains your key [env: GABION_KEY_FILE]
-    #[arg(long, global = true, value_name = "FILE")]
-    pub(crate) key_file: Option<PathBuf>,
-    /// How long to keep retrying while the cluster is unavailable [env: GABION_WAIT] [default: 30s]
-    #[arg(long, global = true, value_name = "TIME")]
-    pub(crate) wait: Option<Span>,
-    /// Set to require to refuse connections to the cluster without TLS [env: GABION_TLS] [default: auto]
-    #[arg(long, global = true, value_name = "auto|require")]
-    pub(crate) tls: Option<gabion_client::ClientTls>,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterOptions,
     /// Do not print progress or summaries; errors are still printed
     #[arg(short, long, global = true)]
     pub(crate) quiet: bool,

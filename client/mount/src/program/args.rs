@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use clap::Parser;
 use gabion_client::terminal::Failure;
-use gabion_client::{Config, DiskCacheConfig, FsPath, Settings};
+use gabion_client::{Config, DiskCacheConfig, FsPath};
+use gabion_options::ClusterOptions;
 use gabion_protocol::config::{Size, Span};
 
 use super::own_files::OwnFiles;
@@ -13,6 +14,8 @@ use crate::options::{KernelFlag, MEMORY_BYTES_MIN, MountOptions};
 
 /// A mount waits longer than other commands do, because few programs retry a call that has failed.
 const WAIT: Duration = Duration::from_secs(120);
+const WAIT_HELP: &str =
+    "How long file operations wait for an unavailable cluster before they fail [env: GABION_WAIT] [default: 2m]";
 
 /// Mount the cluster, or one of its directories, as a local file system
 #[derive(Debug, Parser)]
@@ -22,6 +25,7 @@ const WAIT: Duration = Duration::from_secs(120);
     args_override_self = true,
     override_usage = "gabion mount [OPTIONS] [DIRECTORY] <MOUNTPOINT>"
 )]
+#[command(mut_arg("wait", |wait| wait.help(WAIT_HELP)))]
 #[command(after_help = "\
 The command returns when the mount is ready, and the mount keeps running in the background. To
 unmount, run `gabion umount MOUNTPOINT`.
@@ -95,18 +99,8 @@ pub(crate) struct Arguments {
     /// Append the log to this file [default: in /var/log/gabion-mount for root, or else in ~/.local/state/gabion-mount]
     #[arg(long, value_name = "FILE")]
     pub(crate) log: Option<PathBuf>,
-    /// Client addresses of the masters; one running master is enough [env: GABION_MASTERS]
-    #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',')]
-    masters: Vec<String>,
-    /// File that contains your key [env: GABION_KEY_FILE]
-    #[arg(long, value_name = "FILE")]
-    key_file: Option<PathBuf>,
-    /// How long file operations wait for an unavailable cluster before they fail [env: GABION_WAIT] [default: 2m]
-    #[arg(long, value_name = "TIME")]
-    wait: Option<Span>,
-    /// Set to require to refuse connections to the cluster without TLS [env: GABION_TLS] [default: auto]
-    #[arg(long, value_name = "auto|require")]
-    tls: Option<gabion_client::ClientTls>,
+    #[command(flatten)]
+    cluster: ClusterOptions,
     /// Print only errors
     #[arg(short, long)]
     pub(crate) quiet: bool,
@@ -172,19 +166,17 @@ impl Arguments {
     pub(crate) fn local_wait(&self) -> Duration {
         // `Config` would also ask for the masters and a key, which neither needs.
         let from_variable = || std::env::var("GABION_WAIT").ok()?.parse().ok();
-        self.wait.or_else(from_variable).map_or(WAIT, |wait| wait.0)
+        self.cluster.wait.or_else(from_variable).map_or(WAIT, |wait| wait.0)
     }
 
     /// Returns how to reach the cluster. Fails as [`Config::with_settings`] does.
     fn config(&self) -> Result<Config, Failure> {
         let is_unset = std::env::var_os("GABION_WAIT").is_none_or(|value| value.is_empty());
         let files = OwnFiles::new(self.mountpoint());
-        let settings = Settings {
-            masters: (!self.masters.is_empty()).then(|| self.masters.clone()),
-            key_file: self.key_file.clone(),
-            wait: self.wait.map(|wait| wait.0).or_else(|| is_unset.then_some(WAIT)),
-        };
-        let mut config = Config::with_checked_files(settings, |file| files.check_readable(file))?.with_tls(self.tls);
+        let mut settings = self.cluster.settings();
+        settings.wait = settings.wait.or_else(|| is_unset.then_some(WAIT));
+        let mut config =
+            Config::with_checked_files(settings, |file| files.check_readable(file))?.with_tls(self.cluster.tls);
         if let Some(directory) = self.disk_cache.clone() {
             let checked = DiskCacheConfig::checked(directory, self.disk_cache_size.map(|size| size.0));
             let help = "use options such as `--disk-cache /nvme/cache --disk-cache-size 100GiB`";

@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
-use gabion_client::{Config, Error, FsPath, Settings};
+use gabion_client::{Config, Error, FsPath};
+use gabion_options::ClusterOptions;
 use gabion_protocol::config::{Size, Span};
 
 use crate::access::keys;
@@ -104,46 +105,18 @@ pub(crate) struct Common {
     #[arg(long, global = true, value_name = "NAME", value_parser = region_name)]
     pub(crate) region: Option<String>,
     #[command(flatten)]
-    pub(crate) cluster: Cluster,
-}
-
-/// The options that say how to reach the cluster.
-#[derive(Debug, Args)]
-#[command(next_help_heading = "Common options")]
-pub(crate) struct Cluster {
-    /// Client addresses of the masters; one running master is enough [env: GABION_MASTERS]
-    #[arg(long, global = true, value_name = "HOST:PORT,…", value_delimiter = ',')]
-    masters: Vec<String>,
-    /// Key file with which to access the cluster [env: GABION_KEY_FILE]
-    #[arg(long, global = true, value_name = "FILE")]
-    key_file: Option<PathBuf>,
-    /// How long to keep retrying while the cluster is unavailable [env: GABION_WAIT] [default: 30s]
-    #[arg(long, global = true, value_name = "TIME")]
-    wait: Option<Span>,
-    /// Set to require to refuse connections to the cluster without TLS [env: GABION_TLS] [default: auto]
-    #[arg(long, global = true, value_name = "auto|require")]
-    tls: Option<gabion_client::ClientTls>,
+    cluster: ClusterOptions,
     /// Replaces the options that say how to reach the cluster.
     #[arg(skip)]
     pub(crate) given_config: Option<Config>,
 }
 
-impl Cluster {
-    /// Returns the configuration of the client. Fails if masters or key are not named anywhere.
-    pub(crate) fn config(&self) -> Result<Config, Error> {
-        if let Some(config) = &self.given_config {
-            return Ok(config.clone());
-        }
-        Config::with_settings(Settings {
-            masters: (!self.masters.is_empty()).then(|| self.masters.clone()),
-            key_file: self.key_file.clone(),
-            wait: self.wait.map(|wait| wait.0),
-        })
-        .map(|config| config.with_tls(self.tls))
-    }
-}
-
 impl Common {
+    /// Returns the configuration of the client. Fails if the masters or the key are not named anywhere.
+    pub(crate) fn config(&self) -> Result<Config, Error> {
+        self.given_config.clone().map_or_else(|| self.cluster.config(), Ok)
+    }
+
     /// Returns the region that clients are told.
     pub(crate) fn region_name(&self) -> &str {
         self.region.as_deref().unwrap_or(DEFAULT_REGION)

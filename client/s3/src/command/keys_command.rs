@@ -25,7 +25,7 @@ const POLICY_FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Carries out `command` and prints its result.
 pub(crate) async fn run(common: &Common, command: Keys) -> Result<(), Failure> {
-    let client = Client::connect(common.cluster.config()?.for_recovery_tool()).await?;
+    let client = Client::connect(common.config()?.for_recovery_tool()).await?;
     let root = store::optional(client.resolve(&common.root).await)?;
     let keys = KeyStore::new(client, root.as_ref().map_or(&common.root, |(path, _)| path))?;
     let mut output = Output::stdout();

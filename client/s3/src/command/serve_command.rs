@@ -47,7 +47,7 @@ pub(crate) async fn run(common: &Common, serve: Serve, stop: BoxFuture<'_, io::R
     };
     let tls_bytes = tls.as_ref().map_or(0, |_| gabion_http::CONNECTION_BYTES);
     let budget = Budget::new(serve.memory.0, process::raise_file_limit(), tls_bytes);
-    let mut config = common.cluster.config()?;
+    let mut config = common.config()?;
     config.memory_bytes_max = budget.client_bytes;
     let cannot_listen = |error| cannot_listen(&serve.listen, &error);
     let listener = TcpListener::bind(&serve.listen).await.map_err(cannot_listen)?;

@@ -4,9 +4,8 @@ use std::path::PathBuf;
 
 use clap::Parser;
 use gabion_client::FsPath;
+use gabion_options::ClusterOptions;
 use reqwest::Url;
-
-use crate::command::args::Cluster;
 
 /// Copy a bucket from another S3 store, with all its versions and settings
 #[derive(Debug, Parser)]
@@ -84,8 +83,8 @@ pub(crate) struct Arguments {
     /// Directory on the cluster that contains the buckets
     #[arg(long, value_name = "DIRECTORY", default_value = "/s3", value_parser = FsPath::parse)]
     pub(super) root: FsPath,
-    #[command(flatten)]
-    pub(super) cluster: Cluster,
+    #[command(flatten, next_help_heading = "Common options")]
+    pub(super) cluster: ClusterOptions,
 }
 
 fn source_bucket(text: &str) -> Result<String, &'static str> {
