@@ -152,9 +152,12 @@ impl Proxies {
     }
 }
 
-/// The word before a variant's fields.
+/// Returns the name of the command's variant, or for an edit that of its action.
 fn kind_of(op: &Op) -> String {
-    let text = format!("{op:?}");
+    let text = match op {
+        Op::Edit(edit) => format!("{:?}", edit.action),
+        _ => format!("{op:?}"),
+    };
     text.split([' ', '{', '(']).next().unwrap_or_default().to_owned()
 }
 

@@ -8,7 +8,9 @@ use gabion_protocol::hello::{BOOT_OF_RECOVERY_TOOL, Target};
 use gabion_protocol::ids::{Incarnation, MasterId, ServerId};
 use gabion_protocol::keys::Role;
 use gabion_protocol::limits::LIST_PAGE_MAX;
-use gabion_protocol::messages::master::{Defaults, Entry, Extent, Op, Page, Query, Response};
+use gabion_protocol::messages::master::{
+    AttributeUpdate, ChangeOptions, Defaults, EditAction, Entry, Extent, Page, Query, Response,
+};
 use gabion_protocol::net::Dialer;
 use gabion_protocol::{FsPath, Ino, WireError};
 
@@ -194,13 +196,8 @@ impl Client {
     /// # Errors
     /// As [`Self::create_dir`], or with [`DirOptions::parents`] as [`Self::create_dir_all`].
     pub async fn create_dir_with(&self, path: &FsPath, options: DirOptions) -> Result<Entry, Error> {
-        let op = Op::Mkdir {
-            path: path.clone(),
-            parents: options.parents,
-            mode: options.mode_number(),
-        };
-        let answer = self.state.masters.command(op).await;
-        unpack!(answer, Response::Entry(entry) => entry).context(|| format!("cannot create the directory {path}"))
+        let names = self.at(Ino::ROOT);
+        Ok(names.create_dir(path, options, ChangeOptions::default()).await?.entry)
     }
 
     /// Returns the entry of the file, directory or symlink at `path`. A symlink at the end of `path` is not followed;
@@ -276,20 +273,12 @@ impl Client {
         self.rename_at(from, to, true).await
     }
 
-    pub(crate) async fn rename_at(&self, from: &FsPath, to: &FsPath, replace: bool) -> Result<Entry, Error> {
-        let op = Op::Rename {
-            from: from.clone(),
-            to: to.clone(),
-            replace,
-        };
-        let answer = self.state.masters.command(op).await;
-        let moved =
-            unpack!(answer, Response::Entry(entry) => entry).context(|| format!("cannot rename {from} to {to}"));
-        let Err(error) = moved else { return moved };
-        let names = self.at(Ino::ROOT);
-        Ok(Box::pin(names.move_in_parts(error, from, (Ino::ROOT, to), replace))
-            .await?
-            .entry)
+    async fn rename_at(&self, from: &FsPath, to: &FsPath, replace: bool) -> Result<Entry, Error> {
+        let (names, options) = (self.at(Ino::ROOT), ChangeOptions::default());
+        let entry = names.rename(from, (Ino::ROOT, to), replace, options).await?.entry;
+        // The answer may name another one of the file's hard links.
+        let name = to.name().map_or(entry.name, str::to_owned);
+        Ok(Entry { name, ..entry })
     }
 
     /// Deletes the file, symlink or empty directory at `path` for good and returns what was deleted.
@@ -301,7 +290,7 @@ impl Client {
     /// snapshots or is being copied, [`ErrorCode::InvalidArgument`] for the root, [`ErrorCode::ReadOnly`] in a
     /// snapshot, and any error of reaching the masters ([`Error`]).
     pub async fn delete(&self, path: &FsPath) -> Result<Removed, Error> {
-        self.delete_at(path, false).await
+        self.delete_with(path, EditAction::Remove).await
     }
 
     /// Deletes what is at `path` for good, a directory with all it holds, and returns what was deleted.
@@ -313,7 +302,7 @@ impl Client {
     /// [`ErrorCode::NotEmpty`] if the directory or one below it has snapshots or is being copied; otherwise as
     /// [`Self::delete`].
     pub async fn delete_all(&self, path: &FsPath) -> Result<Removed, Error> {
-        match self.delete_at(path, true).await {
+        match self.delete_with(path, EditAction::RemoveAll).await {
             Err(error) if error.code() == ErrorCode::Versioned => {
                 self.remove_file_by_file(path, Disposal::Delete).await
             }
@@ -321,13 +310,9 @@ impl Client {
         }
     }
 
-    pub(crate) async fn delete_at(&self, path: &FsPath, recursive: bool) -> Result<Removed, Error> {
-        let what = || format!("cannot remove {path}");
-        let op = Op::Remove {
-            path: path.clone(),
-            recursive,
-        };
-        Removed::of(self.state.masters.command(op).await).context(what)
+    async fn delete_with(&self, path: &FsPath, action: EditAction) -> Result<Removed, Error> {
+        let answer = self.send_edit(path, action, ChangeOptions::default()).await;
+        Removed::of(answer).context(|| format!("cannot remove {path}"))
     }
 
     /// Changes the permission bits (`mode`) and the modification time (`modified_ms`, milliseconds since 1970) of the
@@ -342,13 +327,13 @@ impl Client {
         mode: Option<u32>,
         modified_ms: Option<i64>,
     ) -> Result<Entry, Error> {
-        let op = Op::SetAttributes {
-            path: path.clone(),
+        let changes = Vec::new();
+        let update = AttributeUpdate {
             mode,
             modified_ms,
+            changes,
         };
-        let answer = self.state.masters.command(op).await;
-        unpack!(answer, Response::Entry(entry) => entry).context(|| format!("cannot change {path}"))
+        self.update_entry(path, EditAction::UpdateTarget, update).await
     }
 
     /// Begins to write a file and returns its writer. The file appears at `path` when [`FileWriter::finish`] succeeds,
@@ -374,7 +359,8 @@ impl Client {
     /// # Errors
     /// As [`Self::create`], except [`ErrorCode::TooFewServers`]: no chunkserver is needed.
     pub async fn create_empty(&self, path: &FsPath, options: CreateOptions) -> Result<Entry, Error> {
-        crate::data::write::create_empty(&self.state, path, options.into()).await
+        let created = crate::data::write::create_empty(&self.state, path, options.into(), ChangeOptions::default());
+        Ok(created.await?.entry)
     }
 
     /// Uploads the first `length` bytes of the local `file` to `path` and returns the new file's entry. `progress` is

@@ -1,8 +1,8 @@
-//! Edits: the commands that carry [`ChangeOptions`], and their answers.
+//! Builds the edits that change the namespace, and unpacks their answers.
 
 use gabion_protocol::messages::master::{
     AttributeFilter, ChangeOptions, Edit, EditAction, Entry, Metadata, MetadataQuery, MetadataRead, Mutation,
-    MutationTimes, Op, Query, Response, SealedChunk,
+    MutationTimes, Op, Query, Response,
 };
 use gabion_protocol::{FsPath, Ino, WireError};
 
@@ -43,49 +43,7 @@ pub(crate) fn stat_path(base: Ino, path: FsPath) -> Query {
     })
 }
 
-/// Returns `op`, which makes a file appear at `path`, as an edit if there are options. Without them it stays the
-/// command that masters of every release know.
-///
-/// # Panics
-/// If there are options and `op` makes no file appear.
-pub(crate) fn publishing(op: Op, path: &FsPath, options: Option<&ChangeOptions>) -> Op {
-    let Some(change) = options else { return op };
-    let action = match op {
-        Op::CreateFile { options, .. } => EditAction::CreateFile { options, chunk: None },
-        Op::PutFile {
-            options,
-            pool: upload,
-            generation,
-            seal,
-            ..
-        } => {
-            let chunk = Some(SealedChunk {
-                upload,
-                generation,
-                seal,
-            });
-            EditAction::CreateFile { options, chunk }
-        }
-        Op::Commit {
-            upload,
-            generation,
-            seals,
-            length,
-            crc,
-        } => EditAction::Commit {
-            upload,
-            generation,
-            seals,
-            length,
-            crc,
-        },
-        Op::Copy(copy) => EditAction::Compose { sources: copy.sources },
-        other => unreachable!("{other:?} makes no file appear"),
-    };
-    edit(Ino::ROOT, path, action, change.clone())
-}
-
-/// Returns the entry in the answer to a command, with or without options.
+/// Returns the entry in the answer to an edit, which may have been sent as a plain command.
 pub(crate) fn entry(answer: Response) -> Result<Entry, WireError> {
     match answer {
         Response::Entry(entry) => Ok(entry),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use gabion_protocol::checksum::crc;
-use gabion_protocol::messages::master::{Entry, Op};
+use gabion_protocol::messages::master::{EditAction, Entry, Op};
 use gabion_protocol::{ErrorCode, FsPath, ServerId};
 
 use super::fakes::{Cluster, Mood};
@@ -13,6 +13,15 @@ use super::waiting::until;
 use super::writes::content;
 use crate::policy::latency::HEDGE_DELAY_MIN;
 use crate::{Client, CreateOptions, Error};
+
+/// Returns the path and the chain of the small file that `op` creates.
+fn small_file(op: &Op) -> Option<(&FsPath, &[ServerId])> {
+    let edit = op.edits().next()?;
+    match &edit.action {
+        EditAction::CreateFile { chunk: Some(chunk), .. } => Some((&edit.path, &chunk.seal.members)),
+        _ => None,
+    }
+}
 
 fn path(number: usize) -> FsPath {
     FsPath::parse(&format!("/f{number}")).unwrap()
@@ -66,7 +75,7 @@ async fn many_small_files_cost_little_more_than_a_command_each() {
         join_all(all).await.into_iter().collect::<Result<Vec<_>, _>>().unwrap();
     }
     assert_all(&cluster, &client, 0..201).await;
-    assert_eq!(count(&cluster, |op| matches!(op, Op::PutFile { .. })), 201);
+    assert_eq!(count(&cluster, |op| small_file(op).is_some()), 201);
     let opened = count(&cluster, |op| matches!(op, Op::OpenChunkPool { .. }));
     assert!(opened <= 25, "{opened} chunk pools for 201 files");
 }
@@ -86,7 +95,7 @@ async fn small_files_that_are_written_together_travel_together() {
     let all = (4..204).map(|n| put(&client, n));
     join_all(all).await.into_iter().collect::<Result<Vec<_>, _>>().unwrap();
     assert_all(&cluster, &client, 0..204).await;
-    assert_eq!(count(&cluster, |op| matches!(op, Op::PutFile { .. })), 204);
+    assert_eq!(count(&cluster, |op| small_file(op).is_some()), 204);
     let (commands, chunks) = cluster.state.lock().batches.clone();
     for (what, batches) in [("commands", commands), ("chunks", chunks)] {
         let moved: usize = batches.iter().sum();
@@ -102,10 +111,7 @@ async fn all_clients_use_the_same_servers_in_the_same_order() {
         put(&cluster.client().await, number).await.unwrap();
     }
     let state = cluster.state.lock();
-    let chains = state.ran.iter().filter_map(|op| match op {
-        Op::PutFile { seal, .. } => Some(&seal.members),
-        _ => None,
-    });
+    let chains = state.ran.iter().filter_map(|op| Some(small_file(op)?.1));
     assert_eq!(chains.collect::<BTreeSet<_>>().len(), 1);
 }
 
@@ -145,7 +151,7 @@ async fn commands_of_a_batch_run_once_whatever_happens_to_it() {
         let all = join_all((1..60).map(|n| put(&client, n))).await;
         all.into_iter().collect::<Result<Vec<_>, _>>().unwrap();
         assert_all(&cluster, &client, 0..60).await;
-        assert_eq!(count(&cluster, |op| matches!(op, Op::PutFile { .. })), 60, "{trouble}");
+        assert_eq!(count(&cluster, |op| small_file(op).is_some()), 60, "{trouble}");
     }
 }
 
@@ -161,7 +167,7 @@ async fn a_server_that_is_busy_for_a_moment_costs_no_replica() {
         assert!(!entry.unwrap().degraded);
     }
     let state = cluster.state.lock();
-    let whole = |op: &Op| !matches!(op, Op::PutFile { seal, .. } if seal.members.len() < 3);
+    let whole = |op: &Op| small_file(op).is_none_or(|(_, chain)| chain.len() >= 3);
     assert!(state.ran.iter().all(whole));
     assert!(
         state.servers.values().any(|server| server.busy_writes < 3),
@@ -187,10 +193,11 @@ async fn a_server_that_fails_costs_no_file() {
         put(&client, number).await.unwrap();
     }
     let state = cluster.state.lock();
-    let late = state.ran.iter().rev().find_map(|op| match op {
-        Op::PutFile { seal, .. } => Some(BTreeSet::from_iter(seal.members.clone())),
-        _ => None,
-    });
+    let late = state
+        .ran
+        .iter()
+        .rev()
+        .find_map(|op| Some(BTreeSet::from_iter(small_file(op)?.1.to_vec())));
     assert_eq!(late, Some(BTreeSet::from([ServerId(3), ServerId(4)])), "what is left");
 }
 
@@ -213,10 +220,7 @@ async fn lost_answers_and_refused_tokens_cost_no_file_and_make_none_twice() {
     let mut names: Vec<_> = state
         .ran
         .iter()
-        .filter_map(|op| match op {
-            Op::PutFile { path, .. } => Some(path.to_string()),
-            _ => None,
-        })
+        .filter_map(|op| Some(small_file(op)?.0.to_string()))
         .collect();
     let all = names.len();
     names.sort();
@@ -237,7 +241,7 @@ async fn a_chunk_pool_that_is_gone_is_replaced() {
         put(&client, number).await.unwrap();
     }
     assert_all(&cluster, &client, 0..30).await;
-    let put_files = count(&cluster, |op| matches!(op, Op::PutFile { .. }));
+    let put_files = count(&cluster, |op| small_file(op).is_some());
     assert!(put_files <= 33, "{put_files} tries for 30 files");
 }
 
@@ -324,10 +328,12 @@ async fn a_batch_that_its_writers_have_left_holds_up_no_other() {
     let cluster = Cluster::start(1, 4).await;
     let client = cluster.client().await;
     put(&client, 0).await.unwrap();
-    let chain = cluster.state.lock().ran.iter().find_map(|op| match op {
-        Op::PutFile { seal, .. } => Some(seal.members.clone()),
-        _ => None,
-    });
+    let chain = cluster
+        .state
+        .lock()
+        .ran
+        .iter()
+        .find_map(|op| Some(small_file(op)?.1.to_vec()));
     // Not the first of the chain: the writer would close its connection, which ends the batch anyway.
     cluster.server(chain.unwrap()[2].0, |server| server.mood = Mood::Hung);
     put(&client, 1).await.unwrap();

@@ -492,13 +492,8 @@ impl State {
 
     fn run(&mut self, root: &KeyFile, asker: &Identity, session: SessionId, op: Op) -> Result<Response, WireError> {
         match op {
-            Op::Mkdir { path, .. } => Ok(Response::Entry(entry(&path, 0, 0, Ino(self.next()), 0))),
-            Op::OpenUpload {
-                path,
-                options,
-                placements: PlacementRequest { chunks, avoid },
-            }
-            | Op::OpenSized {
+            Op::Edit(edit) => self.edit(session, *edit).map(described),
+            Op::OpenSized {
                 path,
                 options,
                 placements: PlacementRequest { chunks, avoid },
@@ -544,33 +539,6 @@ impl State {
                     servers: self.accesses(root, asker),
                 })
             }
-            Op::SealChunks { .. } | Op::SealSparse { .. } => panic!("no test writes so many chunks, or holes"),
-            Op::Commit {
-                upload,
-                seals,
-                length,
-                crc,
-                ..
-            } => {
-                let Some((path, options, owner)) = self.uploads.remove(&upload) else {
-                    return Err(WireError::new(
-                        ErrorCode::NotFound,
-                        format!("cannot commit upload {upload}: gone"),
-                    ));
-                };
-                assert_eq!(owner, session, "an upload belongs to its session");
-                let mut whole = RunningCrc::default();
-                for seal in &seals {
-                    assert_eq!(seal.file_offset, whole.len(), "seals in file order");
-                    whole.append(seal.crc, seal.length);
-                }
-                assert_eq!((whole.len(), whole.crc()), (length, crc));
-                let mut entry = entry(&path, length, crc, upload, seals.len() as u64);
-                let wanted = usize::from(options.replicas.unwrap_or(3));
-                entry.degraded = seals.iter().any(|seal| seal.members.len() < wanted);
-                self.files.insert(path, (entry.clone(), seals));
-                Ok(Response::Entry(entry))
-            }
             Op::AbortUpload { upload, .. } => {
                 self.uploads.remove(&upload);
                 self.chunk_pools.remove(&upload);
@@ -578,11 +546,6 @@ impl State {
             }
             Op::ReserveQuota { .. } => Ok(Response::Reserved { length: u64::MAX }),
             Op::Renew { .. } | Op::ReportDamage { .. } => Ok(Response::Done),
-            Op::CreateFile { path, .. } => {
-                let entry = entry(&path, 0, 0, Ino(self.files.len() as u64 + 1000), 0);
-                self.files.insert(path, (entry.clone(), Vec::new()));
-                Ok(Response::Entry(entry))
-            }
             Op::OpenChunkPool {
                 replicas,
                 placements: PlacementRequest { chunks, avoid },
@@ -603,26 +566,6 @@ impl State {
                     chunks: grants,
                     servers: self.accesses(root, asker),
                 })
-            }
-            Op::PutFile {
-                path,
-                options,
-                pool,
-                seal,
-                ..
-            } => {
-                let Some((open, owner)) = self.chunk_pools.get_mut(&pool) else {
-                    return Err(WireError::new(
-                        ErrorCode::Fenced,
-                        format!("cannot write {path}: upload {pool} has expired"),
-                    ));
-                };
-                assert_eq!(*owner, session, "a chunk pool belongs to its session");
-                let file = open.remove(&seal.chunk).expect("a chunk is taken once");
-                let mut entry = entry(&path, seal.length, seal.crc, file, 1);
-                entry.degraded = seal.members.len() < usize::from(options.replicas.unwrap_or(3));
-                self.files.insert(path, (entry.clone(), vec![seal]));
-                Ok(Response::Entry(entry))
             }
             Op::ChangeFile(FileChange {
                 file,
@@ -650,33 +593,62 @@ impl State {
                 assert_eq!((from, length), (0, chunk.seal.length), "nobody shares it here");
                 self.append(file, chunk.stock, vec![chunk.seal])
             }
-            Op::Rename { .. }
-            | Op::Remove { .. }
-            | Op::MoveToTrash { .. }
-            | Op::Restore { .. }
-            | Op::EmptyTrash { .. }
-            | Op::SetAttributes { .. }
-            | Op::SetCondition { .. }
-            | Op::SetBalance { .. }
-            | Op::Copy(_)
-            | Op::CopyExtents { .. }
-            | Op::ResumeUpload { .. }
-            | Op::ChangeAttributes { .. }
-            | Op::ChangeFile(_)
-            | Op::CreateSnapshot { .. }
-            | Op::RemoveSnapshot { .. }
-            | Op::KeepSnapshots { .. }
-            | Op::ResumeSized { .. }
-            | Op::SetQuota { .. }
-            | Op::PatchUpload { .. }
-            | Op::CopyTree(_)
-            | Op::Edit(_)
-            | Op::Mutate(_)
-            | Op::Mirror(_)
-            | Op::Salvage(_)
-            | Op::Holder(_)
-            | Op::WriteBack(_)
-            | Op::Link(_) => panic!("no test needs it"),
+            other => panic!("no test needs {other:?}"),
+        }
+    }
+
+    fn edit(&mut self, session: SessionId, Edit { path, action, .. }: Edit) -> Result<Entry, WireError> {
+        match action {
+            EditAction::Mkdir { .. } => Ok(entry(&path, 0, 0, Ino(self.next()), 0)),
+            EditAction::Commit {
+                upload,
+                seals,
+                length,
+                crc,
+                ..
+            } => {
+                let Some((path, options, owner)) = self.uploads.remove(&upload) else {
+                    return Err(WireError::new(
+                        ErrorCode::NotFound,
+                        format!("cannot commit upload {upload}: gone"),
+                    ));
+                };
+                assert_eq!(owner, session, "an upload belongs to its session");
+                let mut whole = RunningCrc::default();
+                for seal in &seals {
+                    assert_eq!(seal.file_offset, whole.len(), "seals in file order");
+                    whole.append(seal.crc, seal.length);
+                }
+                assert_eq!((whole.len(), whole.crc()), (length, crc));
+                let mut entry = entry(&path, length, crc, upload, seals.len() as u64);
+                let wanted = usize::from(options.replicas.unwrap_or(3));
+                entry.degraded = seals.iter().any(|seal| seal.members.len() < wanted);
+                self.files.insert(path, (entry.clone(), seals));
+                Ok(entry)
+            }
+            EditAction::CreateFile { chunk: None, .. } => {
+                let entry = entry(&path, 0, 0, Ino(self.files.len() as u64 + 1000), 0);
+                self.files.insert(path, (entry.clone(), Vec::new()));
+                Ok(entry)
+            }
+            EditAction::CreateFile {
+                options,
+                chunk: Some(SealedChunk { upload: pool, seal, .. }),
+            } => {
+                let Some((open, owner)) = self.chunk_pools.get_mut(&pool) else {
+                    return Err(WireError::new(
+                        ErrorCode::Fenced,
+                        format!("cannot write {path}: upload {pool} has expired"),
+                    ));
+                };
+                assert_eq!(*owner, session, "a chunk pool belongs to its session");
+                let file = open.remove(&seal.chunk).expect("a chunk is taken once");
+                let mut entry = entry(&path, seal.length, seal.crc, file, 1);
+                entry.degraded = seal.members.len() < usize::from(options.replicas.unwrap_or(3));
+                self.files.insert(path, (entry.clone(), vec![seal]));
+                Ok(entry)
+            }
+            other => panic!("no test needs {other:?}"),
         }
     }
 
@@ -851,6 +823,11 @@ impl State {
 
 pub(super) fn at(text: &str) -> FsPath {
     FsPath::parse(text).unwrap()
+}
+
+/// Returns the answer that describes a new file.
+fn described(entry: Entry) -> Response {
+    Response::Metadata(Box::new(Metadata::new(entry)))
 }
 
 fn entry(path: &FsPath, length: u64, crc: u32, ino: Ino, children: u64) -> Entry {

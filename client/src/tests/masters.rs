@@ -37,7 +37,7 @@ async fn a_command_whose_answer_is_lost_runs_once() {
     client.create_dir(&path("/b")).await.unwrap();
     let state = cluster.state.lock();
     assert_eq!(state.received, 4, "sent again after each loss");
-    let made = state.ran.iter().filter(|op| matches!(op, Op::Mkdir { .. })).count();
+    let made = state.ran.iter().filter(|op| matches!(op, Op::Edit(_))).count();
     assert_eq!(made, 2, "run once each");
 }
 

@@ -107,7 +107,7 @@ async fn a_small_file_costs_two_commands() {
     upload(&client, &content(4096)).await.unwrap();
     let state = cluster.state.lock();
     assert!(
-        matches!(&state.ran[..], [Op::OpenSized { .. }, Op::Commit { .. }]),
+        matches!(&state.ran[..], [Op::OpenSized { .. }, Op::Edit(_)]),
         "{:?}",
         state.ran
     );

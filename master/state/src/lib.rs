@@ -103,7 +103,7 @@ use key::{
     LevelKey, Total, TotalKey,
 };
 use migrate::levels::{Added, LEVEL_FIRST};
-use namespace::{attributes, edits, link_changes, names, quotas, snapshots, totals, trash};
+use namespace::{edits, quotas, snapshots, totals, trash};
 use rows::{Batch, Confined, Rows, RowsError, Symlinks};
 use tx::ApplyError;
 use write_back::footprint::Observed;
@@ -342,23 +342,12 @@ fn carry_out(tx: &mut Tx<'_>, request: &ClientRequest) -> Result<Outcome, ApplyE
     let session = request.request.session;
     let claim = |upload: &Ino, generation: &UploadGeneration| uploads::Owner::new(session, *upload, *generation);
     match &request.op {
-        ClientCommand::Mkdir { path, parents, mode } => names::mkdir(tx, path, *parents, *mode, request.wall_ms),
-        ClientCommand::OpenUpload {
-            path,
-            options,
-            placements,
-        } => uploads::open(tx, session, path, options, placements, SizeHint::Growing),
         ClientCommand::GrantChunks {
             upload,
             generation,
             placements,
             abandoned,
         } => uploads::grant(tx, claim(upload, generation), placements, abandoned),
-        ClientCommand::SealChunks {
-            upload,
-            generation,
-            seals,
-        } => uploads::seal(tx, claim(upload, generation), seals),
         ClientCommand::SealSparse {
             upload,
             generation,
@@ -375,51 +364,17 @@ fn carry_out(tx: &mut Tx<'_>, request: &ClientRequest) -> Result<Outcome, ApplyE
             generation,
             changes,
         } => ranges::patch_upload(tx, session, claim(upload, generation), changes),
-        ClientCommand::Commit {
-            upload,
-            generation,
-            seals,
-            length,
-            crc,
-        } => {
-            let whole = upload_end::CommitChecksum {
-                length: *length,
-                crc: *crc,
-                wall_ms: request.wall_ms,
-            };
-            upload_end::commit(tx, claim(upload, generation), seals, whole)
-        }
         ClientCommand::AbortUpload { upload, generation } => upload_end::abort(tx, claim(upload, generation)),
         ClientCommand::Renew { uploads } => uploads::renew(tx, session, uploads),
-        ClientCommand::Rename { from, to, replace } => names::rename(tx, from, to, *replace),
-        ClientCommand::Remove { path, recursive } => trash::bypass(tx, path, *recursive, request.wall_ms),
         ClientCommand::ReportDamage {
             chunk,
             server,
             replica,
             what,
         } => Ok(servers::report_damage(tx, *chunk, *server, *replica, what)?),
-        ClientCommand::CreateFile { path, options } => uploads::create_empty(tx, path, options, request.wall_ms),
         ClientCommand::OpenChunkPool { replicas, placements } => chunk_pools::open(tx, session, *replicas, placements),
-        ClientCommand::PutFile {
-            path,
-            options,
-            pool,
-            generation,
-            seal,
-        } => {
-            let owner = claim(pool, generation);
-            chunk_pools::put_file(tx, owner, path, options, seal, request.wall_ms)
-        }
-        ClientCommand::MoveToTrash { path, recursive } => trash::put(tx, path, *recursive, request.wall_ms),
         ClientCommand::Restore { what, to } => trash::restore(tx, what, to.as_ref()),
         ClientCommand::EmptyTrash { entries } => trash::empty(tx, entries),
-        ClientCommand::SetAttributes {
-            path,
-            mode,
-            modified_ms,
-        } => names::set_attributes(tx, path, *mode, *modified_ms),
-        ClientCommand::Copy(copy) => file_copies::copy(tx, copy, request.wall_ms),
         ClientCommand::CopyExtents {
             upload,
             generation,
@@ -427,16 +382,6 @@ fn carry_out(tx: &mut Tx<'_>, request: &ClientRequest) -> Result<Outcome, ApplyE
             offset,
             version,
         } => file_copies::add_part(tx, claim(upload, generation), source, *offset, *version),
-        ClientCommand::ResumeUpload {
-            path,
-            options,
-            owner,
-            keep_ms,
-        } => {
-            let terms = resumable::terms(owner, *keep_ms);
-            resumable::open(tx, session, path, options, terms, SizeHint::Growing)
-        }
-        ClientCommand::ChangeAttributes { path, change } => attributes::change(tx, path, change),
         ClientCommand::ChangeFile(change) => changes::run(tx, session, change, request.wall_ms),
         ClientCommand::SetCondition { server, change, .. } => conditions::set(tx, *server, *change),
         ClientCommand::SetBalance { runs } => Ok(balance::set(tx, *runs)),
@@ -465,12 +410,12 @@ fn carry_out(tx: &mut Tx<'_>, request: &ClientRequest) -> Result<Outcome, ApplyE
         ClientCommand::SetQuota { path, change } => quotas::set(tx, path, *change),
         ClientCommand::CopyTree(step) => tree_copies::run(tx, session, step, request.wall_ms),
         ClientCommand::Edit(edit) => edits::run(tx, session, edit, request.wall_ms),
-        ClientCommand::Link(change) => link_changes::change(tx, change, request.wall_ms),
         ClientCommand::Salvage(steps) => salvage::run(tx, steps, request.wall_ms),
         ClientCommand::Holder(command) => locks::holders::run(tx, session, command, request.wall_ms),
         ClientCommand::Mirror(command) => mirrors::roles::run(tx, session, command, request.wall_ms),
         ClientCommand::Mutate(mutations) => posix::mutations::run(tx, session, mutations, request.wall_ms),
         ClientCommand::WriteBack(command) => write_back::commands::run(tx, session, command, request.wall_ms),
+        plain => migrate::plain_commands::run(tx, session, plain, request.wall_ms),
     }
 }
 

@@ -39,7 +39,7 @@ async fn small_files(access: &Access, base: &str, lose: &dyn Fn(&str), fired: &d
         length_hint: Some(5),
         ..CreateOptions::default()
     };
-    for kind in ["OpenChunkPool", "PutFile"] {
+    for kind in ["OpenChunkPool", "CreateFile"] {
         lose(kind);
         let name = format!("{base}/{kind}");
         put(&client, &name, b"small", small.clone())

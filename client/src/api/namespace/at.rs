@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use gabion_protocol::messages::master::{
-    AttributeFilter, ChangeOptions, EditAction, Metadata, MetadataPage, MetadataQuery, MetadataRead, Precondition,
-    Query, QuotaReport, Response, VersionAction,
+    AttributeFilter, AttributeUpdate, ChangeOptions, Edit, EditAction, Entry, Metadata, MetadataPage, MetadataQuery,
+    MetadataRead, Op, Precondition, Query, QuotaReport, Response, VersionAction,
 };
-use gabion_protocol::{ErrorCode, FsPath, Ino, WireError};
+use gabion_protocol::{ErrorCode, FsPath, Ino, WireError, previous};
 
 use crate::base::error::{Context as _, unpack};
-use crate::data::edit::{edit, metadata};
+use crate::data::edit::{entry, metadata};
 use crate::data::state::ClientState;
 use crate::{Client, CreateOptions, DirOptions, Error, FileReader};
 
@@ -59,6 +59,31 @@ impl Client {
         let mut file = self.create(path, options).await?;
         file.write(bytes).await?;
         file.finish_with(precondition.into()).await
+    }
+
+    /// Carries `action` out at `path`, and returns the answer.
+    pub(crate) async fn send_edit(
+        &self,
+        path: &FsPath,
+        action: EditAction,
+        options: ChangeOptions,
+    ) -> Result<Response, WireError> {
+        self.at(Ino::ROOT).send(Ino::ROOT, path, action, options).await
+    }
+
+    /// Sets `attributes` at `path` with `action`, and returns the entry.
+    pub(crate) async fn update_entry(
+        &self,
+        path: &FsPath,
+        action: EditAction,
+        attributes: AttributeUpdate,
+    ) -> Result<Entry, Error> {
+        let options = ChangeOptions {
+            attributes,
+            ..ChangeOptions::default()
+        };
+        let answer = self.send_edit(path, action, options).await;
+        answer.and_then(entry).context(|| format!("cannot change {path}"))
     }
 }
 
@@ -154,8 +179,13 @@ impl At {
         options: ChangeOptions,
     ) -> Result<Metadata, Error> {
         let (parents, mode) = (directory.parents, directory.mode_number());
-        self.change("create", path, EditAction::Mkdir { parents, mode }, options)
-            .await
+        self.change(
+            "create the directory",
+            path,
+            EditAction::Mkdir { parents, mode },
+            options,
+        )
+        .await
     }
 
     /// Creates an empty file and returns it.
@@ -241,7 +271,7 @@ impl At {
         self.remove(path, EditAction::MoveToTrash, options).await
     }
 
-    async fn rename(
+    pub(crate) async fn rename(
         &self,
         from: &FsPath,
         (base, to): (Ino, &FsPath),
@@ -267,7 +297,7 @@ impl At {
 
     /// Carries out a rename that has failed with `refusal`, if it only concerns too many [versioned](crate::versions) files for one
     /// step. Otherwise this returns `refusal`.
-    pub(crate) async fn move_in_parts(
+    async fn move_in_parts(
         &self,
         refusal: Error,
         from: &FsPath,
@@ -327,7 +357,20 @@ impl At {
         mut options: ChangeOptions,
     ) -> Result<Response, WireError> {
         options.no_symlinks |= self.no_symlinks;
-        self.state.masters.command(edit(base, path, action, options)).await
+        let (masters, path) = (&self.state.masters, path.clone());
+        let edit = Edit {
+            base,
+            path,
+            action,
+            options,
+        };
+        // Opening a session reveals the feature level.
+        masters.session().await?;
+        let op = match masters.is_upgraded() {
+            true => Op::Edit(Box::new(edit)),
+            false => previous::commands::downgrade(edit),
+        };
+        masters.command(op).await
     }
 
     /// Returns the namespace as seen from another inode.

@@ -1,9 +1,10 @@
 //! Owner, group and extended attributes.
 
-use gabion_protocol::FsPath;
-use gabion_protocol::messages::master::{AttributeChange, Attributes, Entry, Op, Query, Response};
+use gabion_protocol::messages::master::{
+    AttributeChange, AttributeFilter, AttributeUpdate, Attributes, EditAction, Entry,
+};
+use gabion_protocol::{FsPath, Ino};
 
-use crate::base::error::{Context as _, unpack};
 use crate::{Client, Error};
 
 impl Client {
@@ -13,10 +14,7 @@ impl Client {
     /// # Errors
     /// `ErrorCode::NotFound` if there is nothing at `path`, and any error of reaching the masters ([`Error`]).
     pub async fn attributes(&self, path: &FsPath) -> Result<Attributes, Error> {
-        let query = Query::Attributes { path: path.clone() };
-        let answer = self.state.masters.query(query).await;
-        unpack!(answer, Response::Attributes(attributes) => attributes)
-            .context(|| format!("cannot read the attributes of {path}"))
+        Ok(self.at(Ino::ROOT).stat(path, AttributeFilter::All).await?.attributes)
     }
 
     /// Changes owner, group or an extended attribute of the file or directory that `path` leads to, and returns its
@@ -27,11 +25,10 @@ impl Client {
     /// for a name that is not allowed, `ErrorCode::LimitExceeded` if all attributes together are too large,
     /// `ErrorCode::ReadOnly` in a snapshot, and any error of reaching the masters ([`Error`]).
     pub async fn change_attributes(&self, path: &FsPath, change: AttributeChange) -> Result<Entry, Error> {
-        let op = Op::ChangeAttributes {
-            path: path.clone(),
-            change,
+        let update = AttributeUpdate {
+            changes: vec![change],
+            ..AttributeUpdate::default()
         };
-        let answer = self.state.masters.command(op).await;
-        unpack!(answer, Response::Entry(entry) => entry).context(|| format!("cannot change {path}"))
+        self.update_entry(path, EditAction::UpdateTarget, update).await
     }
 }

@@ -6,8 +6,8 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use gabion_protocol::ids::UploadGeneration;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, COPY_EXTENTS_MAX, MESSAGE_BYTES_MAX};
 use gabion_protocol::messages::master::{
-    ChangeOptions, CopyFiles, Entry, FileVersion, Metadata, Op, PlacementRequest, Query, Response, SizeHint,
-    UploadOptions,
+    AttributeFilter, ChangeOptions, EditAction, Entry, FileVersion, Metadata, MetadataRead, Op, PlacementRequest,
+    Response, SizeHint, UploadOptions,
 };
 use gabion_protocol::permissions::{NewEntry, NewMode, Permissions};
 use gabion_protocol::{ErrorCode, FsPath, Ino, WireError};
@@ -15,7 +15,7 @@ use gabion_protocol::{ErrorCode, FsPath, Ino, WireError};
 use crate::base::error::{Context as _, unexpected_from_master};
 use crate::base::options::setters;
 use crate::connections::masters::{Session, is_verbatim};
-use crate::data::edit::{self, publishing};
+use crate::data::edit;
 use crate::{Client, Error};
 
 /// Options for a copy.
@@ -67,7 +67,8 @@ impl Client {
     /// long, [`ErrorCode::ReadOnly`] if `to` is in a snapshot, [`ErrorCode::QuotaExceeded`], and any error of reaching
     /// the masters ([`Error`]).
     pub async fn copy(&self, sources: &[FsPath], to: &FsPath, options: CopyOptions) -> Result<Entry, Error> {
-        Ok(edit::entry(self.copy_with(sources, to, options, None).await?)?)
+        let answer = self.copy_with(sources, to, options, ChangeOptions::default()).await?;
+        Ok(edit::entry(answer)?)
     }
 
     /// Creates the file `to` as [`Self::copy`] does, and compares and sets what `options` say in the same step. It replaces
@@ -77,7 +78,7 @@ impl Client {
     /// As [`Self::copy`]; [`ErrorCode::PreconditionFailed`].
     pub async fn compose(&self, sources: &[FsPath], to: &FsPath, options: ChangeOptions) -> Result<Metadata, Error> {
         let copy = CopyOptions::default().replace(true).parents(true);
-        let answer = self.copy_with(sources, to, copy, Some(&options)).await?;
+        let answer = self.copy_with(sources, to, copy, options).await?;
         Ok(edit::metadata(answer)?)
     }
 
@@ -95,7 +96,7 @@ impl Client {
     ) -> Result<Metadata, Error> {
         let copy = CopyOptions::default().replace(true).parents(true);
         let (sources, originals) = (std::slice::from_ref(source), std::slice::from_ref(&found.entry));
-        let copied = self.copy_in_steps(sources, originals, Some(found.version()), to, copy, Some(&options));
+        let copied = self.copy_in_steps(sources, originals, Some(found.version()), to, copy, options);
         copied
             .await
             .and_then(edit::metadata)
@@ -107,7 +108,7 @@ impl Client {
         sources: &[FsPath],
         to: &FsPath,
         options: CopyOptions,
-        change: Option<&ChangeOptions>,
+        change: ChangeOptions,
     ) -> Result<Response, Error> {
         let what = || match sources {
             [source] => format!("cannot copy {source} to {to}"),
@@ -116,21 +117,20 @@ impl Client {
         let refused = match fits_one_step(sources) {
             false => None,
             true => {
-                let op = Op::Copy(CopyFiles {
+                let action = EditAction::Copy {
                     sources: sources.to_vec(),
-                    to: to.clone(),
                     replace: options.replace,
                     parents: options.parents,
                     keep_time: options.keep_time,
-                });
-                match self.state.masters.command(publishing(op, to, change)).await {
+                };
+                match self.send_edit(to, action, change.clone()).await {
                     Ok(answer) => return Ok(answer),
                     Err(error) if error.code != ErrorCode::LimitExceeded => return Err(error).context(what),
                     Err(error) => Some(error),
                 }
             }
         };
-        let no_symlinks = change.is_some_and(|change| change.no_symlinks);
+        let no_symlinks = change.no_symlinks;
         let originals: Vec<Entry> = stream::iter(sources.iter().cloned())
             .map(|source| async move {
                 match self.resolve(&source).await? {
@@ -167,23 +167,24 @@ impl Client {
         version: Option<FileVersion>,
         to: &FsPath,
         options: CopyOptions,
-        change: Option<&ChangeOptions>,
+        change: ChangeOptions,
     ) -> Result<Response, WireError> {
         let first = originals.first().ok_or_else(unexpected_from_master)?;
         let length = originals.iter().map(|entry| entry.length).fold(0, u64::saturating_add);
         let (masters, mut mode) = (&self.state.masters, first.mode);
         let session = masters.session().await?;
         if !is_verbatim() {
-            let path = sources[0].clone();
-            if let Response::Attributes(attributes) = masters.query(Query::Attributes { path }).await? {
-                let source = Permissions::with_attributes(mode, &attributes);
-                let mut asked = NewMode::copy(&source, NewEntry::File, self.state.config.umask);
-                // The result allows only what each of its parts allows.
-                for other in &originals[1..] {
-                    (asked.mode, asked.masked) = (asked.mode & other.mode, asked.masked & other.mode);
-                }
-                mode = asked.encode();
+            let found = self
+                .at(Ino::ROOT)
+                .query(&sources[0], AttributeFilter::All, MetadataRead::Stat)
+                .await?;
+            let source = Permissions::with_attributes(mode, &edit::metadata(found)?.attributes);
+            let mut asked = NewMode::copy(&source, NewEntry::File, self.state.config.umask);
+            // The result allows only what each of its parts allows.
+            for other in &originals[1..] {
+                (asked.mode, asked.masked) = (asked.mode & other.mode, asked.masked & other.mode);
             }
+            mode = asked.encode();
         }
         let open = Op::OpenSized {
             path: to.clone(),
@@ -216,19 +217,21 @@ impl Client {
             for (source, original) in sources.iter().zip(originals) {
                 let copied = self.take_over(&mut draft, source, version).await?;
                 // Only the file that was looked up is known to be reached without a symlink.
-                if copied != original.ino && change.is_some_and(|change| change.no_symlinks) {
+                if copied != original.ino && change.no_symlinks {
                     let message = format!("{source} was replaced during the copy");
                     return Err(WireError::new(ErrorCode::Conflict, message));
                 }
             }
-            let commit = Op::Commit {
+            let commit = EditAction::Commit {
                 upload,
                 generation,
                 seals: Vec::new(),
                 length: draft.length,
                 crc: draft.crc.unwrap_or(0),
             };
-            masters.command_in(&draft.session, publishing(commit, to, change)).await
+            masters
+                .command_in(&draft.session, edit::edit(Ino::ROOT, to, commit, change))
+                .await
         };
         let built = building.await;
         if built.is_err() {

@@ -4,11 +4,14 @@
 
 use gabion_protocol::FsPath;
 use gabion_protocol::limits::LINKS_MAX;
-use gabion_protocol::messages::master::{Entry, LinkChange, Op, Query, Response};
+use gabion_protocol::messages::master::{
+    AttributeChange, AttributeUpdate, ChangeOptions, EditAction, Entry, Query, Response,
+};
 use gabion_protocol::{ErrorCode, WireError};
 
 use crate::base::error::{Context as _, unexpected_from_master, unpack};
 use crate::base::options::setters;
+use crate::data::edit;
 use crate::{Client, CreateOptions, Error};
 
 /// Options for a new symlink.
@@ -68,15 +71,16 @@ impl Client {
     /// [`ErrorCode::InvalidPath`] if `target` is empty or too long, [`ErrorCode::ReadOnly`] in a snapshot,
     /// [`ErrorCode::QuotaExceeded`], and any error of reaching the masters ([`Error`]).
     pub async fn link(&self, target: &str, path: &FsPath, options: LinkOptions) -> Result<Entry, Error> {
-        let change = LinkChange::Make {
-            path: path.clone(),
+        let action = EditAction::Link {
             target: target.to_owned(),
             replace: options.replace,
             parents: options.parents,
             modified_ms: options.modified_ms,
         };
-        let answer = self.state.masters.command(Op::Link(change)).await;
-        unpack!(answer, Response::Entry(entry) => entry).context(|| format!("cannot create the symlink {path}"))
+        let answer = self.send_edit(path, action, ChangeOptions::default()).await;
+        answer
+            .and_then(edit::entry)
+            .context(|| format!("cannot create the symlink {path}"))
     }
 
     /// Returns the target of the symlink at `path`, as it was written.
@@ -145,18 +149,19 @@ impl Client {
     /// [`ErrorCode::NotFound`] if there is nothing at `path`, [`ErrorCode::InvalidArgument`] for a name of an owner or
     /// group that is not allowed, [`ErrorCode::ReadOnly`] in a snapshot, and any error of reaching the masters
     /// ([`Error`]).
-    pub async fn set_link_attributes(&self, path: &FsPath, told: LinkAttributes) -> Result<Entry, Error> {
-        let change = LinkChange::SetAttributes {
-            path: path.clone(),
-            modified_ms: told.modified_ms,
-            owner: told.owner,
-            group: told.group,
+    pub async fn set_link_attributes(&self, path: &FsPath, attributes: LinkAttributes) -> Result<Entry, Error> {
+        let LinkAttributes {
+            modified_ms,
+            owner,
+            group,
+        } = attributes;
+        let change = (owner.is_some() || group.is_some()).then_some(AttributeChange::Owner { owner, group });
+        let (mode, changes) = (None, Vec::from_iter(change));
+        let update = AttributeUpdate {
+            mode,
+            modified_ms,
+            changes,
         };
-        self.change_link(path, change).await
-    }
-
-    async fn change_link(&self, path: &FsPath, change: LinkChange) -> Result<Entry, Error> {
-        let answer = self.state.masters.command(Op::Link(change)).await;
-        unpack!(answer, Response::Entry(entry) => entry).context(|| format!("cannot change {path}"))
+        self.update_entry(path, EditAction::Update, update).await
     }
 }

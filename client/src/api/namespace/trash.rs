@@ -65,13 +65,10 @@ impl Client {
         }
     }
 
-    pub(crate) async fn trash_at(&self, path: &FsPath, recursive: bool) -> Result<Trashed, Error> {
+    async fn trash_at(&self, path: &FsPath, recursive: bool) -> Result<Trashed, Error> {
         let what = || format!("cannot remove {path}");
-        let op = Op::MoveToTrash {
-            path: path.clone(),
-            recursive,
-        };
-        match self.state.masters.command(op).await {
+        let action = EditAction::Trash { recursive };
+        match self.send_edit(path, action, ChangeOptions::default()).await {
             Ok(Response::Trashed {
                 ino,
                 files,

@@ -55,13 +55,10 @@ pub(crate) fn outcome_unknown(error: WireError) -> WireError {
 /// the command is safe to repeat.
 pub(super) fn is_seen(op: &Op) -> bool {
     match op {
-        Op::OpenUpload { .. }
-        | Op::OpenSized { .. }
+        Op::OpenSized { .. }
         | Op::OpenChunkPool { .. }
-        | Op::ResumeUpload { .. }
         | Op::ResumeSized { .. }
         | Op::GrantChunks { .. }
-        | Op::SealChunks { .. }
         | Op::SealSparse { .. }
         | Op::ReserveQuota { .. }
         | Op::PatchUpload { .. }

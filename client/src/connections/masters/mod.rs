@@ -30,7 +30,7 @@ use gabion_protocol::hello::{LEVEL_MAX, LEVEL_MIN};
 use gabion_protocol::ids::{HolderId, Ino, MasterId};
 use gabion_protocol::messages::master::{
     AppendCommand, Call, Capacity, CommandCall, CommandFields, Defaults, Freshness, Op, Query, QueryFields,
-    RequestFields, Response, SessionCommand, SignedAppend, WriteBack,
+    RequestFields, Response, SessionCommand, SignedAppend,
 };
 use gabion_protocol::net::{Dialer, PathStats};
 use gabion_protocol::permissions::USUAL_UMASK;
@@ -265,13 +265,7 @@ impl Masters {
     fn with_fields(&self, command: SessionCommand) -> CommandCall {
         let user = on_behalf::user_for(&command.op);
         // Only a mount sends mutations. Other programs may share a removed file between several clients.
-        let keeps_open = match &command.op {
-            Op::Mutate(all) => all.iter().any(|one| one.edit.options.keep_open),
-            Op::WriteBack(WriteBack::Store { mutations, .. }) => {
-                mutations.iter().any(|one| one.mutation.edit.options.keep_open)
-            }
-            _ => false,
-        };
+        let keeps_open = !matches!(command.op, Op::Edit(_)) && command.op.edits().any(|edit| edit.options.keep_open);
         let states_umask = self.umask != USUAL_UMASK && self.is_upgraded();
         let fields = CommandFields::default()
             .umask(states_umask.then_some(self.umask))

@@ -1,7 +1,8 @@
 //! The user that commands name for the audit trail, and the commands that need one.
 
 use gabion_protocol::limits::AUDIT_USER_BYTES_MAX;
-use gabion_protocol::messages::master::{Edit, EditAction, LinkChange, Op, Precondition, WriteBack};
+use gabion_protocol::messages::master::{Edit, EditAction, Op, Precondition, WriteBack};
+use gabion_protocol::previous;
 use gabion_protocol::text::cut;
 
 tokio::task_local! {
@@ -31,21 +32,11 @@ pub(super) fn user_for(op: &Op) -> Option<String> {
 /// Returns whether `op` may remove, rename, restore or replace something.
 fn may_be_audited(op: &Op) -> bool {
     match op {
-        Op::Remove { .. }
-        | Op::MoveToTrash { .. }
-        | Op::Rename { .. }
-        | Op::Restore { .. }
+        Op::Restore { .. }
         | Op::EmptyTrash { .. }
         | Op::RemoveSnapshot { .. }
-        // Only the upload knows whether it replaces a file.
-        | Op::Commit { .. } => true,
-        Op::CreateFile { options, .. } | Op::PutFile { options, .. } => options.replace,
-        Op::Copy(copy) => copy.replace,
-        Op::Link(LinkChange::Make { replace, .. }) => *replace,
-        Op::Edit(edit) => edit_may_be_audited(edit),
-        Op::Mutate(mutations) => mutations.iter().any(|mutation| edit_may_be_audited(&mutation.edit)),
-        Op::WriteBack(WriteBack::Store { .. }) => true,
-        _ => false,
+        | Op::WriteBack(WriteBack::Store { .. }) => true,
+        _ => op.edits().any(edit_may_be_audited) || previous::commands::may_be_audited(op),
     }
 }
 
@@ -53,13 +44,18 @@ fn edit_may_be_audited(edit: &Edit) -> bool {
     let may_exist = edit.options.precondition != Some(Precondition::Absent);
     match &edit.action {
         EditAction::Remove
+        | EditAction::RemoveAll
         | EditAction::MoveToTrash
+        | EditAction::Trash { .. }
         | EditAction::Rename { .. }
         | EditAction::Exchange { .. }
         | EditAction::Version(_) => true,
         EditAction::CreateFile { options, .. } => options.replace && may_exist,
+        EditAction::Copy { replace, .. } | EditAction::Link { replace, .. } => *replace && may_exist,
+        // Only the upload knows whether its commit replaces a file.
         EditAction::Commit { .. } | EditAction::Compose { .. } | EditAction::CopyRange(_) => may_exist,
         EditAction::Update
+        | EditAction::UpdateTarget
         | EditAction::Mkdir { .. }
         | EditAction::Symlink { .. }
         | EditAction::Write(_)

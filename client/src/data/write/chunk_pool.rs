@@ -13,8 +13,8 @@ use gabion_protocol::hint::{FileName, Origin, Position};
 use gabion_protocol::ids::{Ino, UploadGeneration};
 use gabion_protocol::limits::GRANT_CHUNKS_MAX;
 use gabion_protocol::messages::master::{
-    Change, ChangeOptions, FileChange, Op, PlacementRequest, RecordPosition, Replica, Response, Seal, SharedChunk,
-    UploadOptions,
+    Change, ChangeOptions, EditAction, FileChange, Metadata, Op, PlacementRequest, RecordPosition, Replica, Response,
+    Seal, SealedChunk, SharedChunk, UploadOptions,
 };
 use gabion_protocol::process::write_time_us;
 use gabion_protocol::{ErrorCode, FsPath};
@@ -26,7 +26,7 @@ use super::packet::Packet;
 use super::upload::{self, Needs, appeared};
 use crate::Error;
 use crate::base::error::unexpected_from_master;
-use crate::data::edit::publishing;
+use crate::data::edit::{edit, metadata};
 use crate::data::state::{ChunkPool, ClientState, PooledChunk, ReadyChunks};
 use crate::policy::placement;
 
@@ -123,14 +123,14 @@ impl ReadyChunks {
     }
 }
 
-/// Writes a file that consists of one small packet, and returns the answer. Salvage gives it the name `hinted`.
+/// Writes a file that consists of one small packet, and returns it. Salvage gives it the name `hinted`.
 pub(super) async fn put_file(
     client: &Arc<ClientState>,
     (path, hinted): (&FsPath, &FsPath),
     options: &UploadOptions,
     packet: &Packet,
-    change: Option<&ChangeOptions>,
-) -> Result<Response, Error> {
+    change: ChangeOptions,
+) -> Result<Metadata, Error> {
     let defaults = client.masters.session().await?.defaults();
     let replicas = options.replicas.unwrap_or(defaults.replicas);
     let origin = Origin {
@@ -145,14 +145,17 @@ pub(super) async fn put_file(
     let mut is_again = false;
     loop {
         let (item, seal) = write_small_chunk(client, &ready, &origin, None, packet).await?;
-        let op = Op::PutFile {
-            path: path.clone(),
+        let (upload, generation) = (item.pool.ino, item.pool.generation);
+        let action = EditAction::CreateFile {
             options: options.clone(),
-            pool: item.pool.ino,
-            generation: item.pool.generation,
-            seal,
+            chunk: Some(SealedChunk {
+                upload,
+                generation,
+                seal,
+            }),
         };
-        match item.pool.used(&client.masters, publishing(op, path, change)).await {
+        let op = edit(Ino::ROOT, path, action, change.clone());
+        match item.pool.used(&client.masters, op).await {
             // The lease of the pool has ended, as after a long sleep. Nothing has appeared, and the bytes are still
             // here.
             Err(error) if error.code == ErrorCode::Fenced && !is_again => {
@@ -160,9 +163,9 @@ pub(super) async fn put_file(
                 ready.clear();
             }
             Err(error) if error.code == ErrorCode::OutcomeUnknown => {
-                return appeared(client, item.file, change).await.ok_or_else(|| error.into());
+                return appeared(client, item.file).await.ok_or_else(|| error.into());
             }
-            put => return Ok(put?),
+            put => return Ok(metadata(put?)?),
         }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use gabion_protocol::FsPath;
 use gabion_protocol::limits::PACKET_BYTES;
-use gabion_protocol::messages::master::Entry;
+use gabion_protocol::messages::master::{ChangeOptions, Entry};
 use gabion_protocol::process::monotonic;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -47,7 +47,8 @@ pub(crate) async fn upload_file(
     let length = source.length;
     if length == 0 {
         // One log entry instead of two.
-        return create_empty(client, path, options.into()).await;
+        let created = create_empty(client, path, options.into(), ChangeOptions::default());
+        return Ok(created.await?.entry);
     }
     let options = CreateOptions {
         length_hint: Some(length),
@@ -189,7 +190,7 @@ impl FileWriter {
         Ok(())
     }
 
-    /// Whether `file` has holes from `from` on, and the cluster can store files with holes.
+    /// Whether `file` has holes from `from` on.
     async fn keeps_holes(&mut self, file: &Arc<File>, from: u64, length: u64) -> Result<bool, Error> {
         if length < HOLE_BYTES_MIN {
             return Ok(false);
@@ -199,6 +200,8 @@ impl FileWriter {
         if !matches!(found, Ok(Some(_))) {
             return Ok(false);
         }
-        Ok(self.upload().await?.takes_holes(from).await)
+        // A hole needs an upload, even if the file has no chunks.
+        self.upload().await?;
+        Ok(true)
     }
 }

@@ -77,10 +77,10 @@ impl Seals {
 
     /// Returns all that can be logged now.
     pub(super) fn take(&mut self) -> Batch {
-        let is_sparse = std::mem::take(&mut self.is_sparse);
+        self.is_sparse = false;
         Batch {
             seals: std::mem::take(&mut self.ready),
-            sparse_length: is_sparse.then(|| self.whole.len()),
+            length: self.whole.len(),
         }
     }
 
@@ -94,8 +94,8 @@ impl Seals {
 #[derive(Debug)]
 pub(super) struct Batch {
     pub(super) seals: Vec<Seal>,
-    /// The length of the file so far, if there are holes between the seals or after them.
-    pub(super) sparse_length: Option<u64>,
+    /// The length of the file so far, including any hole after the last seal.
+    pub(super) length: u64,
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ use tokio::sync::mpsc;
 use super::chunk;
 use super::chunk_pool;
 use super::packet::{Feed, Packet, Piece, QUEUE_PACKETS, Replay};
-use super::upload::{Upload, stat_file};
+use super::upload::Upload;
 use crate::Error;
 use crate::base::error::{unexpected_from_master, unpack};
 use crate::data::state::ClientState;
@@ -97,7 +97,8 @@ impl Target {
         if error.code() != ErrorCode::InvalidArgument {
             return false;
         }
-        match stat_file(&self.client, self.file).await {
+        let itself = Query::Stat { path: FsPath::root() };
+        match self.client.masters.query_from(Some(self.file), itself).await {
             Ok(Response::Entry(entry)) if entry.ino == self.file => {
                 self.replicas.swap(entry.replicas, Ordering::Relaxed) != entry.replicas
             }

@@ -10,7 +10,8 @@ use gabion_protocol::hint::Origin;
 use gabion_protocol::ids::{ChunkId, Ino, ServerId, UploadGeneration};
 use gabion_protocol::limits::{GRANT_CHUNKS_MAX, RESUME_MS};
 use gabion_protocol::messages::master::{
-    ChangeOptions, ChunkGrant, Op, PlacementRequest, Query, Response, Seal, SizeHint, UploadOptions,
+    ChangeOptions, ChunkGrant, EditAction, Metadata, Op, PlacementRequest, Query, Response, Seal, SizeHint,
+    UploadOptions,
 };
 use gabion_protocol::{Action, ErrorCode, FsPath, WireError};
 use parking_lot::Mutex;
@@ -20,7 +21,7 @@ use super::seals::Batch;
 use crate::Error;
 use crate::base::error::{unexpected_from_master, unpack};
 use crate::connections::masters::Session;
-use crate::data::edit::{publishing, stat_inode};
+use crate::data::edit::{edit, metadata, stat_inode};
 use crate::data::state::ClientState;
 use crate::policy::{long_link, placement};
 
@@ -146,27 +147,12 @@ async fn why_not_placed(client: &ClientState, needs: Needs) -> Option<WireError>
     placement::shortage(&status.servers, placement::needed(needs.replicas), needs.chunk_bytes)
 }
 
-/// Asks for the entry of the file `ino`.
-pub(super) async fn stat_file(client: &ClientState, ino: Ino) -> Result<Response, WireError> {
-    client
-        .masters
-        .query_from(Some(ino), Query::Stat { path: FsPath::root() })
-        .await
-}
-
-/// Returns the file that the upload `ino` has become, or `None` if it has not become one or no master answers
-/// in time. The file may have another name by then. The answer is of the kind that a command with `options` gets.
-pub(super) async fn appeared(client: &ClientState, ino: Ino, options: Option<&ChangeOptions>) -> Option<Response> {
-    let asked = async {
-        match options {
-            Some(_) => client.masters.query(stat_inode(ino)).await,
-            None => stat_file(client, ino).await,
-        }
-    };
-    match tokio::time::timeout(SHUTDOWN_TIMEOUT, asked).await {
-        Ok(Ok(Response::Entry(entry))) if entry.ino == ino => Some(Response::Entry(entry)),
-        // A later version is not the one that the caller has written, and no base for its next precondition.
-        Ok(Ok(Response::Metadata(found))) if found.generation == 0 => Some(Response::Metadata(found)),
+/// Returns the file that the upload `ino` has become, or `None` if it has not become one or no master answers in time. The file
+/// may have another name by then.
+pub(super) async fn appeared(client: &ClientState, ino: Ino) -> Option<Metadata> {
+    match tokio::time::timeout(SHUTDOWN_TIMEOUT, client.masters.query(stat_inode(ino))).await {
+        // The caller has not written any later version, and must not base its next precondition on one.
+        Ok(Ok(Response::Metadata(found))) if found.generation == 0 => Some(*found),
         _ => None,
     }
 }
@@ -450,57 +436,40 @@ impl Upload {
     }
 
     /// Logs sealed chunks, in file order.
-    pub(super) async fn log_seals(&self, batch: Batch) -> Result<(), WireError> {
-        let (upload, generation, seals) = (self.ino, self.generation, batch.seals);
-        let op = match batch.sparse_length {
-            None => Op::SealChunks {
-                upload,
-                generation,
-                seals,
-            },
-            Some(length) => Op::SealSparse {
-                upload,
-                generation,
-                seals,
-                length,
-            },
+    pub(super) async fn log_seals(&self, Batch { seals, length }: Batch) -> Result<(), WireError> {
+        let (upload, generation) = self.owner();
+        let op = Op::SealSparse {
+            upload,
+            generation,
+            seals,
+            length,
         };
         self.command(op).await.map(drop)
     }
 
-    /// Whether the cluster can store files with holes. `length` bytes of the file are logged already.
-    pub(super) async fn takes_holes(&self, length: u64) -> bool {
-        let nothing = Batch {
-            seals: Vec::new(),
-            sparse_length: Some(length),
-        };
-        // The reason does not matter: zeros can always be sent.
-        self.log_seals(nothing).await.is_ok()
-    }
-
-    /// Makes the file appear and returns the answer, also if that was lost and the file is found.
+    /// Makes the file appear and returns it. If the answer is lost, this looks for the file.
     pub(super) async fn commit(
         &self,
         seals: Vec<Seal>,
         length: u64,
         crc: u32,
-        options: Option<&ChangeOptions>,
-    ) -> Result<Response, WireError> {
-        let op = Op::Commit {
+        options: ChangeOptions,
+    ) -> Result<Metadata, WireError> {
+        let action = EditAction::Commit {
             upload: self.ino,
             generation: self.generation,
             seals,
             length,
             crc,
         };
-        let answer = match self.command(publishing(op, &self.path, options)).await {
+        let file = match self.command(edit(Ino::ROOT, &self.path, action, options)).await {
             Err(error) if error.code == ErrorCode::OutcomeUnknown => {
-                appeared(&self.client, self.ino, options).await.ok_or(error)?
+                appeared(&self.client, self.ino).await.ok_or(error)?
             }
-            answer => answer?,
+            answer => metadata(answer?)?,
         };
         self.close();
-        Ok(answer)
+        Ok(file)
     }
 
     /// Returns the chain of chunkservers of a granted chunk.

@@ -7,7 +7,6 @@ use bytes::Bytes;
 
 use super::lane::{Refused, WAIT_MAX, micros};
 use super::queue::Kind;
-use super::subject::written_bytes;
 use super::ticket::Ticket;
 use gabion_raft::{ProposeError, RaftHandle};
 use gabion_state::client_command::rules;
@@ -110,7 +109,7 @@ pub(crate) async fn propose_all(
         for (command, proposed) in commands[done..].iter().zip(&proposed) {
             if let (Some(request), Ok((_, Reply(Ok(_))))) = (command.client_request(), proposed) {
                 let mut load = ticket.load.lock();
-                load.written_bytes = load.written_bytes.saturating_add(written_bytes(&request.op));
+                load.written_bytes = load.written_bytes.saturating_add(rules(&request.op).written_bytes);
             }
         }
         replies.extend(proposed.into_iter().map(into_reply));

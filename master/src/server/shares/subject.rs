@@ -2,13 +2,10 @@
 
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::LOCATE_FILES_MAX;
-use gabion_protocol::messages::master::{
-    Call, Change, ChunkserverCall, CopyFiles, Edit, EditAction, FileChange, LinkChange, MetadataRead, Op, Query,
-    RangeChanges, Response, Seal, TOP_DEPTH_MAX, TreeCopy, WriteBack,
-};
+use gabion_protocol::messages::master::{Call, ChunkserverCall, MetadataRead, Op, Query, Response, TOP_DEPTH_MAX};
 use gabion_protocol::path::FsPath;
 
-use gabion_state::client_command::ClientCommand;
+use gabion_state::client_command::rules;
 
 /// A directory, as a request names it. The inode is only looked up for a report.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -61,49 +58,17 @@ fn place_of_query(query: &Query, base: Ino) -> Option<(Ino, &str)> {
 }
 
 fn place_of_command(op: &Op) -> Option<(Ino, &str)> {
-    fn of_edit(edit: &Edit) -> (Ino, &str) {
-        (edit.base, parent(&edit.path))
-    }
-    Some(match op {
-        Op::Mkdir { path, .. }
-        | Op::OpenUpload { path, .. }
-        | Op::OpenSized { path, .. }
-        | Op::ResumeUpload { path, .. }
-        | Op::ResumeSized { path, .. }
-        | Op::CreateFile { path, .. }
-        | Op::PutFile { path, .. }
-        | Op::Rename { to: path, .. }
-        | Op::Remove { path, .. }
-        | Op::MoveToTrash { path, .. }
-        | Op::SetAttributes { path, .. }
-        | Op::ChangeAttributes { path, .. }
-        | Op::Link(LinkChange::Make { path, .. })
-        | Op::Copy(CopyFiles { to: path, .. })
-        | Op::CopyTree(TreeCopy::Begin { to: path, .. }) => (Ino::ROOT, parent(path)),
-        Op::CreateSnapshot { path, .. } | Op::RemoveSnapshot { path, .. } => (Ino::ROOT, path.as_str()),
-        Op::ChangeFile(change) => (change.file, ""),
-        Op::Edit(edit) => of_edit(edit),
-        Op::Mutate(mutations) => of_edit(&mutations.first()?.edit),
-        Op::WriteBack(WriteBack::Store { mutations, .. }) => of_edit(&mutations.first()?.mutation.edit),
-        _ => return None,
+    Some(match (op, op.edits().next()) {
+        (_, Some(edit)) => (edit.base, parent(&edit.path)),
+        (Op::CreateSnapshot { path, .. } | Op::RemoveSnapshot { path, .. }, _) => (Ino::ROOT, path.as_str()),
+        (Op::ChangeFile(change), _) => (change.file, ""),
+        _ => (Ino::ROOT, parent(rules(op).written.into_iter().flatten().last()?)),
     })
 }
 
 /// Returns whether `call` continues an upload or a copy, whose directory an earlier request has named.
 pub(super) fn continues(call: &Call) -> bool {
-    call.commands().iter().any(|call| {
-        matches!(
-            call.command.op,
-            Op::GrantChunks { .. }
-                | Op::SealChunks { .. }
-                | Op::SealSparse { .. }
-                | Op::PatchUpload { .. }
-                | Op::ReserveQuota { .. }
-                | Op::Commit { .. }
-                | Op::CopyExtents { .. }
-                | Op::CopyTree(TreeCopy::GoOn { .. })
-        )
-    })
+    call.commands().iter().any(|call| rules(&call.command.op).continues)
 }
 
 /// Returns the number of requests that `call` counts as.
@@ -120,35 +85,6 @@ pub(super) fn request_count(call: &Call) -> u64 {
 
 fn sum(lengths: impl Iterator<Item = u64>) -> u64 {
     lengths.fold(0, u64::saturating_add)
-}
-
-/// Returns the bytes of new file data that `command` records.
-pub(super) fn written_bytes(command: &ClientCommand) -> u64 {
-    use ClientCommand as Is;
-    let of_seals = |seals: &[Seal]| sum(seals.iter().map(|seal| seal.length));
-    let of_ranges = |changes: &RangeChanges| changes.chunk.as_ref().map_or(0, |chunk| chunk.seal.length);
-    let of_edit = |edit: &Edit| match &edit.action {
-        EditAction::CreateFile { chunk: Some(chunk), .. } => chunk.seal.length,
-        EditAction::Commit { seals, .. } => of_seals(seals),
-        EditAction::Write(changes) => of_ranges(changes),
-        _ => 0,
-    };
-    match command {
-        Is::SealChunks { seals, .. } | Is::SealSparse { seals, .. } | Is::Commit { seals, .. } => of_seals(seals),
-        Is::PutFile { seal, .. } => seal.length,
-        Is::PatchUpload { changes, .. } => of_ranges(changes),
-        Is::ChangeFile(FileChange { what, .. }) => match what {
-            Change::Splice { seals, .. } => of_seals(seals),
-            Change::AppendShared { length, .. } => *length,
-            _ => 0,
-        },
-        Is::Edit(edit) => of_edit(edit),
-        Is::Mutate(mutations) => sum(mutations.iter().map(|mutation| of_edit(&mutation.edit))),
-        Is::WriteBack(WriteBack::Store { mutations, .. }) => {
-            sum(mutations.iter().map(|queued| of_edit(&queued.mutation.edit)))
-        }
-        _ => 0,
-    }
 }
 
 /// Returns the bytes of file data that `response` lets its receiver read.

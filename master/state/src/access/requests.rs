@@ -36,15 +36,16 @@ fn query_rule(query: &Query) -> Rule {
     }
 }
 
-/// Returns what an edit needs on its own place. Its sources are checked as in the corresponding plain command.
+/// Returns what an edit needs on its own place. Its sources are checked where they are resolved.
 #[rustfmt::skip]
 pub(crate) fn edit_need(action: &EditAction) -> Need {
     use EditAction as Is;
     match action {
-        Is::Update | Is::Write(_) | Is::KeepOpen | Is::Release | Is::Share(_) | Is::Allocate(_)
+        Is::Update | Is::UpdateTarget | Is::Write(_) | Is::KeepOpen | Is::Release | Is::Share(_) | Is::Allocate(_)
         | Is::CreateUnnamed { .. } => Need::WRITE,
         Is::Mkdir { .. } | Is::Symlink { .. } | Is::CreateFile { .. } | Is::Commit { .. } | Is::Compose { .. }
-        | Is::CopyRange(_) | Is::Rename { .. } | Is::Remove | Is::MoveToTrash
+        | Is::CopyRange(_) | Is::Rename { .. } | Is::Remove | Is::RemoveAll | Is::MoveToTrash | Is::Trash { .. }
+        | Is::Copy { .. } | Is::Link { .. }
         | Is::HardLink { .. } | Is::CreateSpecial { .. } | Is::Exchange { .. } | Is::Version(_) => Need::Name,
     }
 }

@@ -7,8 +7,8 @@ use gabion_protocol::ids::{Ino, RequestId};
 use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::mirrors::{MirrorAction, RoundAction};
 use gabion_protocol::messages::master::{
-    AdminStateChange, AttributeChange, Change, ClientCommand as CommandIn, CopyFiles, Edit, EditAction, FileChange,
-    HolderCommand, LinkChange, Logged, QuotaChange, SizeHint, SnapshotChange, SpliceAt, Stage, TreeCopy, VersionAction,
+    AdminStateChange, AttributeChange, Change, ClientCommand as CommandIn, Edit, EditAction, FileChange, HolderCommand,
+    LinkChange, Logged, QuotaChange, RangeChanges, Seal, SnapshotChange, SpliceAt, Stage, TreeCopy, VersionAction,
     WriteBack,
 };
 use gabion_protocol::path::FsPath;
@@ -60,7 +60,7 @@ pub struct Rules<'a> {
     /// What the command does: words, each followed by what they are about.
     action: [(&'static str, &'a dyn Display); 2],
     /// The paths at which the command changes something, as opposed to those that it only reads.
-    pub(crate) written: [Option<&'a FsPath>; 2],
+    pub written: [Option<&'a FsPath>; 2],
     /// What a confined key needs to send the command.
     pub(crate) access: Rule,
     /// Whether the previous release does not know the command.
@@ -72,6 +72,21 @@ pub struct Rules<'a> {
     pub operators_only: Option<&'static str>,
     /// A list in the command and its length, which is limited by [`gabion_protocol::limits::BATCH_ROWS_MAX`].
     pub list: Option<(&'static str, usize)>,
+    /// The bytes of new file data that the command records.
+    pub written_bytes: u64,
+    /// Whether the command continues an upload or a copy, whose path an earlier command has named.
+    pub continues: bool,
+    /// Set if the command does nothing but remove.
+    pub(crate) removal: Option<Removal>,
+}
+
+/// What a command removes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Removal {
+    /// It removes entries or a snapshot, or moves a tree to the trash.
+    Entries,
+    /// It removes a tree permanently.
+    Tree,
 }
 
 impl<'a> Rules<'a> {
@@ -86,6 +101,9 @@ impl<'a> Rules<'a> {
             needs_space: false,
             operators_only: None,
             list: None,
+            written_bytes: 0,
+            continues: false,
+            removal: None,
         }
     }
 
@@ -128,6 +146,34 @@ impl<'a> Rules<'a> {
         self
     }
 
+    fn records(mut self, bytes: u64) -> Self {
+        self.written_bytes = self.written_bytes.saturating_add(bytes);
+        self
+    }
+
+    fn seals(self, seals: &[Seal]) -> Self {
+        let rules = self.list("seals", seals.len());
+        seals.iter().map(|seal| seal.length).fold(rules, Self::records)
+    }
+
+    fn continues(mut self) -> Self {
+        self.continues = true;
+        self
+    }
+
+    fn removes(mut self, removal: Removal) -> Self {
+        self.removal = Some(removal);
+        self
+    }
+
+    /// Adds what the `edits` of a list need and record.
+    fn with_edits(self, edits: impl Iterator<Item = &'a Edit>) -> Self {
+        edits.map(edit_rules).fold(self, |mut all, one| {
+            all.needs_space |= one.needs_space;
+            all.needs_upgrade(one.needs_upgrade).records(one.written_bytes)
+        })
+    }
+
     /// Returns the first words of the command's description. Commands with the same words tend to cost about the same.
     pub fn verb(&self) -> &'static str {
         self.action[0].0
@@ -145,58 +191,47 @@ impl<'a> Rules<'a> {
 #[rustfmt::skip]
 pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
     use CommandIn as Is;
+    use Removal::{Entries, Tree};
     use Rule::{Anybody, Inode, Paths, Somewhere};
     let on = Rules::new;
     match command {
-        Is::Mkdir { path, .. } => on("create the directory ", path).writes(path).needs_space(),
-        Is::OpenUpload { path, .. } => on("upload to ", path).writes(path).needs_space(),
-        Is::OpenSized { path, room, .. } => match room {
-            SizeHint::Growing | SizeHint::Whole { .. } | SizeHint::Appended | SizeHint::Overwritten => {
-                on("upload to ", path).writes(path).needs_space()
-            }
+        Is::Edit(edit) => edit_rules(edit),
+        Is::Mutate(mutations) => match mutations.as_slice() {
+            [only] => edit_rules(&only.edit),
+            _ => Rules {
+                removal: command.edits().all(|edit| edit_rules(edit).removal.is_some()).then_some(Entries),
+                ..on("apply a list of changes", &"").access(Paths).with_edits(command.edits())
+            },
         },
-        Is::ResumeUpload { path, .. } | Is::ResumeSized { path, .. } => on("upload to ", path).writes(path).needs_space(),
+
+        Is::OpenSized { path, .. } | Is::OpenUpload { path, .. } | Is::ResumeSized { path, .. } | Is::ResumeUpload { path, .. } => {
+            on("upload to ", path).writes(path).needs_space()
+        }
         Is::GrantChunks { upload, abandoned, .. } => {
-            on("allocate chunks for upload ", upload).access(Somewhere(Right::Write)).needs_space().list("chunks to abandon", abandoned.len())
+            on("allocate chunks for upload ", upload).access(Somewhere(Right::Write)).needs_space().list("chunks to abandon", abandoned.len()).continues()
         }
-        Is::SealChunks { upload, seals, .. } => {
-            on("record chunks of upload ", upload).access(Anybody).needs_space().list("seals", seals.len())
+        Is::SealSparse { upload, seals, .. } | Is::SealChunks { upload, seals, .. } => {
+            on("record chunks of upload ", upload).access(Anybody).needs_space().seals(seals).continues()
         }
-        Is::SealSparse { upload, seals, .. } => {
-            on("record chunks of upload ", upload).access(Anybody).needs_space().list("seals", seals.len())
-        }
-        Is::ReserveQuota { upload, .. } => on("reserve quota for upload ", upload).access(Anybody),
+        Is::ReserveQuota { upload, .. } => on("reserve quota for upload ", upload).access(Anybody).continues(),
         Is::PatchUpload { upload, changes, .. } => {
-            on("change upload ", upload).access(Anybody).needs_space().list("ranges", changes.ranges.len())
-        }
-        Is::Commit { upload, seals, .. } => {
-            on("commit upload ", upload).access(Paths).needs_space().list("seals", seals.len())
+            let bytes = changes.chunk.as_ref().map_or(0, |chunk| chunk.seal.length);
+            on("change upload ", upload).access(Anybody).needs_space().list("ranges", changes.ranges.len()).records(bytes).continues()
         }
         Is::AbortUpload { upload, .. } => on("abort upload ", upload).access(Anybody),
         Is::Renew { uploads } => on("renew uploads", &"").access(Anybody).list("uploads", uploads.len()),
-        Is::CreateFile { path, .. } => on("create ", path).writes(path).needs_space(),
         Is::OpenChunkPool { .. } => on("allocate chunks for small files", &"").access(Somewhere(Right::Write)).needs_space(),
-        Is::PutFile { path, .. } => on("write ", path).writes(path).needs_space(),
-        Is::Copy(CopyFiles { sources, to, .. }) => match sources.as_slice() {
-            [source] => on("copy ", source).and(" to ", to),
-            _ => on("create ", to).and(" from other files", &""),
-        }
-        .writes(to).needs_space().list("files", sources.len()),
-        Is::CopyExtents { upload, source, .. } => on("copy ", source).and(" to upload ", upload).access(Paths).needs_space(),
+        Is::CopyExtents { upload, source, .. } => on("copy ", source).and(" to upload ", upload).access(Paths).needs_space().continues(),
         Is::CopyTree(TreeCopy::Begin { source, to, .. }) => on("copy ", source).and(" to ", to).writes(to).needs_space(),
-        Is::CopyTree(TreeCopy::GoOn { copy, .. }) => on("continue copy ", copy).access(Paths).needs_space(),
+        Is::CopyTree(TreeCopy::GoOn { copy, .. }) => on("continue copy ", copy).access(Paths).needs_space().continues(),
 
-        Is::Rename { from, to, .. } => on("rename ", from).and(" to ", to).writes(from).writes(to).needs_space(),
-        Is::Remove { path, .. } => on("remove ", path).writes(path),
-        // Files in the trash stay, with rows that say how to restore them: only removing them for good frees space.
-        Is::MoveToTrash { path, .. } => on("remove ", path).writes(path).needs_space(),
         Is::Restore { what, to } => {
             let rules = on("restore ", what).access(Paths).needs_space();
             if let Some(to) = to { rules.writes(to) } else { rules }
         }
         Is::EmptyTrash { entries } => on("empty the trash", &"").access(Paths).list("trash entries", entries.len()),
         Is::CreateSnapshot { path, name } => on("create the snapshot ", path).and("@", name).writes(path).needs_space(),
-        Is::RemoveSnapshot { path, name } => on("remove the snapshot ", path).and("@", name).writes(path),
+        Is::RemoveSnapshot { path, name } => on("remove the snapshot ", path).and("@", name).writes(path).removes(Entries),
         // A mistaken lock cannot be undone, and takes space until it ends.
         Is::KeepSnapshots { path, change } => match change {
             SnapshotChange::Lock { name, .. } => on("lock the snapshot ", path).and("@", name).writes(path).for_operators("lock snapshots"),
@@ -207,32 +242,13 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
             }
         },
 
-        // Permission bits and times replace a row by another one.
-        Is::SetAttributes { path, .. } => on("change ", path).writes(path),
-        Is::ChangeAttributes { path, change } => match change {
-            AttributeChange::Owner { .. } | AttributeChange::Set { .. } | AttributeChange::Create { .. }
-            | AttributeChange::Replace { .. } | AttributeChange::InheritGroup | AttributeChange::Inherit { .. }
-            | AttributeChange::Versions(_) | AttributeChange::Imported { .. } => on("change ", path).writes(path).needs_space(),
-            AttributeChange::Remove { .. } | AttributeChange::DropPrivileges | AttributeChange::RequireRevision(_)
-            | AttributeChange::RequireAncestor { .. } | AttributeChange::RequireInode(_) | AttributeChange::Implicit => on("change ", path).writes(path),
-        }
-        .needs_upgrade(is_new(change)),
-        Is::Link(LinkChange::Make { path, .. }) => on("create the symlink ", path).writes(path).needs_space(),
-        Is::Link(LinkChange::SetAttributes { path, .. }) => on("change ", path).writes(path).needs_space(),
-        Is::Link(LinkChange::ChangeAttributes { path, change }) => {
-            on("change ", path).writes(path).needs_space().needs_upgrade(is_new(change))
-        }
         Is::ChangeFile(FileChange { file, what, .. }) => match what {
-            Change::Splice { at: SpliceAt::End | SpliceAt::Offset(_), seals, .. } => {
-                on("change file ", file).needs_space().list("seals", seals.len())
-            }
-            Change::AppendShared { .. } | Change::SetReplicas { .. } | Change::TakeLease { .. } => {
-                on("change file ", file).needs_space()
-            }
+            Change::Splice { at: SpliceAt::End | SpliceAt::Offset(_), seals, .. } => on("change file ", file).needs_space().seals(seals),
+            Change::AppendShared { length, .. } => on("change file ", file).needs_space().records(*length),
+            Change::SetReplicas { .. } | Change::TakeLease { .. } => on("change file ", file).needs_space(),
             Change::Truncate { .. } | Change::EndLease => on("change file ", file),
         }
         .access(Inode(*file, Right::Write)),
-        Is::Edit(edit) => edit_rules(edit),
         // Each action checks the key's right when it looks the end up. See `mirrors::ends`.
         Is::Mirror(command) => match command.action {
             MirrorAction::Create(_) => on("create the mirror", &"").needs_space(),
@@ -249,14 +265,6 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
             MirrorAction::Repair(_) => on("replace the lost data", &"").needs_space(),
         }
         .access(Paths),
-        Is::Mutate(mutations) => {
-            let mut rules = match mutations.as_slice() {
-                [only] => edit_rules(&only.edit),
-                _ => on("apply a list of changes", &"").access(Paths),
-            };
-            rules.needs_space = mutations.iter().any(|mutation| edit_rules(&mutation.edit).needs_space);
-            rules.needs_upgrade(mutations.iter().any(|mutation| edit_rules(&mutation.edit).needs_upgrade))
-        }
 
         // The rows of holders are limited and temporary, and a program may need a lock before it can delete files.
         Is::Holder(command) => match command {
@@ -273,11 +281,7 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
             WriteBack::Return { .. } => on("return delegated directories", &"").access(Anybody),
             WriteBack::Reserve { .. } => on("reserve inode numbers", &"").access(Somewhere(Right::Write)),
             WriteBack::Stall { .. } => on("report a stalled queue", &"").access(Anybody),
-            WriteBack::Store { mutations, .. } => {
-                let mut rules = on("store the queued changes", &"").access(Paths);
-                rules.needs_space = mutations.iter().any(|queued| edit_rules(&queued.mutation.edit).needs_space);
-                rules.needs_upgrade(mutations.iter().any(|queued| edit_rules(&queued.mutation.edit).needs_upgrade))
-            }
+            WriteBack::Store { .. } => on("store the queued changes", &"").access(Paths).with_edits(command.edits()),
         },
 
         // A report adds one row for each damaged replica at most, and integrity must not wait for space. It deletes nothing,
@@ -308,23 +312,51 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
         .for_operators("change the admin state of a chunkserver"),
         Is::SetBalance { runs: true } => on("start rebalancing", &"").for_operators("start or stop rebalancing"),
         Is::SetBalance { runs: false } => on("stop rebalancing", &"").for_operators("start or stop rebalancing"),
+
+        // The plain commands. See `migrate::plain_commands`.
+        Is::Mkdir { path, .. } => on("create the directory ", path).writes(path).needs_space(),
+        Is::CreateFile { path, .. } => on("create ", path).writes(path).needs_space(),
+        Is::Link(LinkChange::Make { path, .. }) => on("create the symlink ", path).writes(path).needs_space(),
+        Is::PutFile { path, seal, .. } => on("write ", path).writes(path).needs_space().records(seal.length),
+        Is::Commit { upload, seals, .. } => on("commit upload ", upload).access(Paths).needs_space().seals(seals).continues(),
+        Is::Copy(copy) => copy_rules(&copy.sources, &copy.to).writes(&copy.to),
+        Is::Rename { from, to, .. } => on("rename ", from).and(" to ", to).writes(from).writes(to).needs_space(),
+        Is::Remove { path, recursive } => on("remove ", path).writes(path).removes(if *recursive { Tree } else { Entries }),
+        Is::MoveToTrash { path, .. } => on("remove ", path).writes(path).needs_space().removes(Entries),
+        Is::SetAttributes { path, .. } | Is::ChangeAttributes { path, change: AttributeChange::Remove { .. } } => on("change ", path).writes(path),
+        Is::Link(LinkChange::SetAttributes { path, .. }) => on("change ", path).writes(path).needs_space(),
+        Is::ChangeAttributes { path, change } | Is::Link(LinkChange::ChangeAttributes { path, change }) => {
+            on("change ", path).writes(path).needs_space().needs_upgrade(is_new(change))
+        }
     }
 }
 
 #[rustfmt::skip]
 fn edit_rules(edit: &Edit) -> Rules<'_> {
-    let on = Rules::new;
+    use Removal::{Entries, Tree};
+    let (on, changes) = (Rules::new, &edit.options.attributes.changes);
     match &edit.action {
-        EditAction::Mkdir { .. } | EditAction::Symlink { .. } | EditAction::CreateFile { .. } => on("create ", &edit.path).needs_space(),
-        EditAction::Commit { seals, .. } => on("write ", &edit.path).needs_space().list("seals", seals.len()),
-        EditAction::Compose { sources } => on("write ", &edit.path).needs_space().list("files", sources.len()),
+        EditAction::Mkdir { .. } => on("create the directory ", &edit.path).needs_space(),
+        EditAction::Symlink { .. } | EditAction::CreateFile { chunk: None, .. } => on("create ", &edit.path).needs_space(),
+        EditAction::Link { .. } => on("create the symlink ", &edit.path).needs_space().needs_upgrade(true),
+        EditAction::CreateFile { chunk: Some(chunk), .. } => on("write ", &edit.path).needs_space().records(chunk.seal.length),
+        EditAction::Commit { seals, .. } => on("write ", &edit.path).needs_space().seals(seals),
+        EditAction::Compose { sources } => copy_rules(sources, &edit.path),
+        EditAction::Copy { sources, .. } => copy_rules(sources, &edit.path).needs_upgrade(true),
         EditAction::CopyRange(source) => on("copy from ", &source.path).and(" to ", &edit.path).needs_space(),
         EditAction::Rename { from, .. } => on("rename ", from).and(" to ", &edit.path).needs_space(),
         // The trash takes a few rows, but a program in a mount has no way to ask for a permanent removal instead.
-        EditAction::Remove | EditAction::MoveToTrash => on("remove ", &edit.path),
-        EditAction::Update if edit.options.attributes.changes.is_empty() => on("change ", &edit.path),
+        EditAction::Remove | EditAction::MoveToTrash => on("remove ", &edit.path).removes(Entries),
+        EditAction::Trash { .. } => on("remove ", &edit.path).removes(Entries).needs_space().needs_upgrade(true),
+        EditAction::RemoveAll => on("remove ", &edit.path).removes(Tree).needs_upgrade(true),
+        // Permission bits and times replace one row with another.
+        EditAction::Update if changes.is_empty() => on("change ", &edit.path),
         EditAction::Update => on("change ", &edit.path).needs_space(),
-        EditAction::Write(write) if write.chunk.is_some() => on("change file ", &edit.base).needs_space(),
+        EditAction::UpdateTarget => Rules {
+            needs_space: changes.iter().any(|change| !matches!(change, AttributeChange::Remove { .. })),
+            ..on("change ", &edit.path).needs_upgrade(true)
+        },
+        EditAction::Write(RangeChanges { chunk: Some(chunk), .. }) => on("change file ", &edit.base).needs_space().records(chunk.seal.length),
         EditAction::Write(_) | EditAction::KeepOpen | EditAction::Release => on("change file ", &edit.base),
         EditAction::HardLink { .. } => on("create the hard link ", &edit.path).needs_space(),
         EditAction::CreateSpecial { .. } => on("create ", &edit.path).needs_space(),
@@ -343,7 +375,15 @@ fn edit_rules(edit: &Edit) -> Rules<'_> {
         EditAction::Allocate(_) => on("change file ", &edit.base),
     }
     .writes(&edit.path)
-    .needs_upgrade(edit.options.attributes.changes.iter().any(is_new))
+    .needs_upgrade(changes.iter().any(is_new))
+}
+
+fn copy_rules<'a>(sources: &'a [FsPath], to: &'a FsPath) -> Rules<'a> {
+    let rules = match sources {
+        [source] => Rules::new("copy ", source).and(" to ", to),
+        _ => Rules::new("create ", to).and(" from other files", &""),
+    };
+    rules.needs_space().list("files", sources.len())
 }
 
 /// Returns whether the previous release does not know `change`.

@@ -247,14 +247,6 @@ pub(crate) fn reserve(tx: &mut Tx<'_>, owner: Owner, length: u64) -> Result<Outc
     Ok(Outcome::Reserved { length })
 }
 
-/// Appends sealed chunks to an upload.
-pub(crate) fn seal(tx: &mut Tx<'_>, owner: Owner, seals: &[Seal]) -> Result<Outcome, ApplyError> {
-    let (inode, mut upload) = owner.claim(tx)?;
-    record(tx, owner.upload, &mut upload, seals)?;
-    save(tx, owner, inode, upload)?;
-    Ok(Outcome::Done)
-}
-
 /// Stores an upload after a command of its owner, which renews its lease and adjusts its reservation.
 pub(crate) fn save(tx: &mut Tx<'_>, owner: Owner, mut inode: Inode, mut upload: Upload) -> Result<(), RowsError> {
     quotas::adjust_reservation(tx, owner.upload, &upload)?;

@@ -8,7 +8,9 @@
 //! | `commands` | the older forms of logged commands |
 //! | `levels` | the rules that the feature levels up to 5 have added |
 //! | `old_rows` | the older encodings of inodes and totals |
+//! | `plain_commands` | the commands that edits have replaced |
 
 pub(crate) mod commands;
 pub(crate) mod levels;
 pub(crate) mod old_rows;
+pub(crate) mod plain_commands;

@@ -8,24 +8,12 @@ use gabion_protocol::messages::master::AttributeChange;
 use gabion_protocol::path::FsPath;
 use gabion_protocol::permissions::SETGID;
 
-use super::symlinks::{self, FinalSymlink};
-use super::{arrival, names, permissions, revisions};
-use crate::access::paths::Need;
-use crate::commands::reply::{Outcome, Refusal};
+use super::{arrival, names, permissions};
+use crate::commands::reply::Refusal;
 use crate::hooks::AttributeEdit;
 use crate::key::{Attributes, AttributesKey, InodeKey};
 use crate::migrate::levels::Added;
 use crate::tx::{ApplyError, Tx};
-
-/// Changes the attributes of what a path leads to. Symlinks are followed.
-pub(crate) fn change(tx: &mut Tx<'_>, path: &FsPath, change: &AttributeChange) -> Result<Outcome, ApplyError> {
-    let path = symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Follow, Need::WRITE)?;
-    let ino = names::find(tx.rows(), &path)?.ino;
-    revisions::compare(tx, std::slice::from_ref(change), &path, Some(ino))?;
-    permissions::before_owner_change(tx, ino, change)?;
-    change_of(tx, &path, ino, std::slice::from_ref(change))?;
-    names::answer(tx, &path, ino)
-}
 
 /// Changes the attributes of the inode `ino`. `path` is its path, or for a new file without a name, that of its directory.
 pub(crate) fn change_of(

@@ -1,7 +1,7 @@
 //! Edits: commands that name their place from an inode, compare what is there, and set attributes in the same entry.
 //!
-//! The path is made absolute, and the action is carried out by the function that the plain command calls. So the rules
-//! for symlinks, snapshots and quotas hold as they are.
+//! The path is made absolute before the action is carried out, so the same rules for symlinks, snapshots and quotas apply
+//! wherever it begins.
 //!
 //! Invariant: the precondition is compared with the very inode that the action replaces, removes or changes.
 
@@ -146,6 +146,7 @@ fn target(tx: &Tx<'_>, session: SessionId, edit: &Edit) -> Result<Target, ApplyE
             };
             match action {
                 EditAction::CreateFile { options, .. } => (path, options.replace),
+                EditAction::Copy { replace, .. } => (path, *replace),
                 action => (
                     path,
                     matches!(action, EditAction::Compose { .. } | EditAction::CopyRange(_)),
@@ -156,6 +157,7 @@ fn target(tx: &Tx<'_>, session: SessionId, edit: &Edit) -> Result<Target, ApplyE
     // As for `O_EXCL`, a symlink is something, wherever it leads.
     let last = match edit.options.precondition {
         Some(Precondition::Absent) => FinalSymlink::Keep,
+        _ if edit.action == EditAction::UpdateTarget => FinalSymlink::Follow,
         _ => targets::Place::of(&path, false, replace).last,
     };
     let way = match symlinks::walk_as_of(tx.rows(), &path, last, requests::edit_need(&edit.action), None) {
@@ -214,6 +216,12 @@ fn act(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, target: &Target, wall_m
     let mut shared_bytes = 0;
     let outcome = match &edit.action {
         EditAction::Update => names::answer(tx, &edit.path, found()?),
+        EditAction::UpdateTarget => {
+            let path = path?;
+            let ino = names::find(tx.rows(), path)?.ino;
+            permissions::before_owner_change(tx, ino, &edit.options.attributes.changes)?;
+            names::answer(tx, path, ino)
+        }
         EditAction::Mkdir { parents, mode } => {
             let path = path?;
             // A symlink to a directory would count as that directory, which would get the attributes.
@@ -222,9 +230,13 @@ fn act(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, target: &Target, wall_m
             }
             names::mkdir(tx, path, *parents, *mode, wall_ms)
         }
-        EditAction::Symlink { target } => {
-            link_changes::make(tx, targets::Place::of(path?, false, false), target, None, wall_ms)
-        }
+        EditAction::Symlink { target } => link_changes::make(tx, path?, target, (false, false), None, wall_ms),
+        EditAction::Link {
+            target,
+            replace,
+            parents,
+            modified_ms,
+        } => link_changes::make(tx, path?, target, (*replace, *parents), *modified_ms, wall_ms),
         EditAction::CreateFile { options, chunk: None } => uploads::create_empty(tx, path?, options, wall_ms),
         EditAction::CreateFile {
             options,
@@ -243,19 +255,29 @@ fn act(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, target: &Target, wall_m
             let whole = CommitChecksum { length, crc, wall_ms };
             upload_end::commit(tx, Owner::new(session, upload, generation), seals, whole)
         }
-        EditAction::Compose { sources } => {
+        EditAction::Compose { sources } | EditAction::Copy { sources, .. } => {
             if edit.options.no_symlinks {
                 at_most(sources.len(), BATCH_ROWS_MAX)?;
                 for source in sources {
                     symlinks::refuse_any(tx.rows(), source, FinalSymlink::Follow)?;
                 }
             }
+            let (replace, parents, keep_time) = match edit.action {
+                EditAction::Copy {
+                    replace,
+                    parents,
+                    keep_time,
+                    ..
+                } => (replace, parents, keep_time),
+                _ => (true, true, false),
+            };
+            let (sources, to) = (sources.clone(), path?.clone());
             let copy = CopyFiles {
-                sources: sources.clone(),
-                to: path?.clone(),
-                replace: true,
-                parents: true,
-                keep_time: false,
+                sources,
+                to,
+                replace,
+                parents,
+                keep_time,
             };
             file_copies::copy(tx, &copy, wall_ms)
         }
@@ -280,7 +302,9 @@ fn act(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, target: &Target, wall_m
         }
         EditAction::Version(action) => actions::run(tx, path?, *action),
         EditAction::Remove => trash::bypass(tx, path?, false, wall_ms),
+        EditAction::RemoveAll => trash::bypass(tx, path?, true, wall_ms),
         EditAction::MoveToTrash => trash::put(tx, path?, false, wall_ms),
+        EditAction::Trash { recursive } => trash::put(tx, path?, *recursive, wall_ms),
         EditAction::Write(changes) => {
             let file = found()?;
             ranges::write(tx, session, file, changes, wall_ms)?;

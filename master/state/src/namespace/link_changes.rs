@@ -1,10 +1,9 @@
-//! Clients' commands that create symlinks or change their attributes.
+//! Creates symlinks.
 
-use gabion_protocol::messages::master::{AttributeChange, FileTime, LinkChange};
+use gabion_protocol::path::FsPath;
 
-use super::symlinks::{FinalSymlink, is_target, resolve_writable};
-use super::{attributes, names, targets};
-use crate::access::paths::Need;
+use super::symlinks::{FinalSymlink, is_target};
+use super::{names, targets};
 use crate::commands::reply::{Outcome, Refusal};
 use crate::key::{Body, Inode};
 use crate::tx::{ApplyError, Tx};
@@ -12,62 +11,25 @@ use crate::tx::{ApplyError, Tx};
 /// Permission bits of every symlink. Those of its target apply instead.
 const LINK_MODE: u32 = 0o777;
 
-/// Creates a symlink, or changes the attributes of one.
-pub(crate) fn change(tx: &mut Tx<'_>, change: &LinkChange, wall_ms: i64) -> Result<Outcome, ApplyError> {
-    match change {
-        LinkChange::Make {
-            path,
-            target,
-            replace,
-            parents,
-            modified_ms,
-        } => {
-            let making = targets::Place {
-                path,
-                last: FinalSymlink::Keep,
-                parents: *parents,
-                replace: *replace,
-            };
-            make(tx, making, target, *modified_ms, wall_ms)
-        }
-        LinkChange::SetAttributes {
-            path,
-            modified_ms,
-            owner,
-            group,
-        } => {
-            let path = &resolve_writable(tx.rows(), path, FinalSymlink::Keep, Need::WRITE)?;
-            let ino = names::find(tx.rows(), path)?.ino;
-            if modified_ms.is_some() {
-                names::set_mode_and_time(tx, ino, None, modified_ms.map(FileTime::from_ms))?;
-            }
-            if owner.is_some() || group.is_some() {
-                let (owner, group) = (owner.clone(), group.clone());
-                attributes::change_of(tx, path, ino, &[AttributeChange::Owner { owner, group }])?;
-            }
-            names::answer(tx, path, ino)
-        }
-        LinkChange::ChangeAttributes { path, change } => {
-            let path = &resolve_writable(tx.rows(), path, FinalSymlink::Keep, Need::WRITE)?;
-            let ino = names::find(tx.rows(), path)?.ino;
-            super::revisions::compare(tx, std::slice::from_ref(change), path, Some(ino))?;
-            attributes::change_of(tx, path, ino, std::slice::from_ref(change))?;
-            names::answer(tx, path, ino)
-        }
-    }
-}
-
 /// Creates a symlink to `target`.
 pub(crate) fn make(
     tx: &mut Tx<'_>,
-    place: targets::Place<'_>,
+    path: &FsPath,
     target: &str,
+    (replace, parents): (bool, bool),
     modified_ms: Option<i64>,
     wall_ms: i64,
 ) -> Result<Outcome, ApplyError> {
     if !is_target(target) {
         return Err(Refusal::LinkTarget.into());
     }
+    let last = FinalSymlink::Keep;
+    let place = targets::Place {
+        path,
+        last,
+        parents,
+        replace,
+    };
     let (origin, path) = targets::clear(tx, place, wall_ms)?;
     let ino = tx.next_ino()?;
     let target = target.to_owned();

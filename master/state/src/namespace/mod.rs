@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `names`, `entries`, `totals` | directories and their entries; the totals of each directory |
 //! | `targets` | the rules for the path of a new file or symlink |
-//! | `symlinks`, `link_changes` | resolving paths through symlinks; creating and changing symlinks |
+//! | `symlinks`, `link_changes` | resolving paths through symlinks; creating symlinks |
 //! | `attributes` | owner, group and extended attributes |
 //! | `arrival` | the age of an entry, and whether a directory is implicit |
 //! | `edits`, `revisions` | commands that start at an inode and carry a precondition; the condition that an inode is unchanged |

@@ -176,23 +176,6 @@ pub(crate) fn make_way(
 /// All permission bits.
 const MODE_MAX: u32 = 0o7777;
 
-/// Changes the permission bits and the modification time of what a path leads to, where they are given.
-pub(crate) fn set_attributes(
-    tx: &mut Tx<'_>,
-    path: &FsPath,
-    mode: Option<u32>,
-    modified_ms: Option<i64>,
-) -> Result<Outcome, ApplyError> {
-    check_mode(mode)?;
-    let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Follow, Need::WRITE)?;
-    let ino = find(tx.rows(), path)?.ino;
-    if let Some(mode) = mode {
-        permissions::set_mode(tx, ino, mode)?;
-    }
-    set_mode_and_time(tx, ino, None, modified_ms.map(FileTime::from_ms))?;
-    answer(tx, path, ino)
-}
-
 /// Refuses a mode that has other bits than permissions.
 pub(crate) fn check_mode(mode: Option<u32>) -> Result<(), Refusal> {
     match mode {

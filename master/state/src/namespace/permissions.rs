@@ -157,9 +157,12 @@ pub(super) fn mode_without_privileges(tx: &Tx<'_>, ino: Ino) -> Result<u32, Rows
     })
 }
 
-/// Clears the setuid and setgid bits of the file `ino` if `change` gives it an owner or a group, as `chown` does.
-pub(super) fn before_owner_change(tx: &mut Tx<'_>, ino: Ino, change: &AttributeChange) -> Result<(), RowsError> {
-    if matches!(change, AttributeChange::Owner { .. }) && tx.command.applies_permissions() && tx.is_upgraded() {
+/// Clears the setuid and setgid bits of the file `ino` if one of `changes` gives it an owner or a group, as `chown` does.
+pub(crate) fn before_owner_change(tx: &mut Tx<'_>, ino: Ino, changes: &[AttributeChange]) -> Result<(), RowsError> {
+    let sets_owner = changes
+        .iter()
+        .any(|change| matches!(change, AttributeChange::Owner { .. }));
+    if sets_owner && tx.command.applies_permissions() && tx.is_upgraded() {
         let (mut inode, mode) = (tx.require(&InodeKey(ino))?, mode_without_privileges(tx, ino)?);
         if inode.file().is_some() && inode.mode != mode {
             inode.mode = mode;
@@ -170,7 +173,7 @@ pub(super) fn before_owner_change(tx: &mut Tx<'_>, ino: Ino, change: &AttributeC
 }
 
 /// Changes the mode of `ino` as `chmod` does.
-pub(super) fn set_mode(tx: &mut Tx<'_>, ino: Ino, mode: u32) -> Result<(), RowsError> {
+pub(crate) fn set_mode(tx: &mut Tx<'_>, ino: Ino, mode: u32) -> Result<(), RowsError> {
     let mut inode = tx.require(&InodeKey(ino))?;
     let attributes = match tx.command.applies_permissions() {
         true => tx.get(&AttributesKey(ino))?,

@@ -20,7 +20,7 @@ pub(crate) fn of(rows: &dyn Rows, ino: Ino, inode: &Inode) -> Result<InodeRevisi
 }
 
 /// Refuses a command whose `changes` require another directory above `path`, or another revision of the inode `found` there.
-pub(super) fn compare(
+pub(crate) fn compare(
     tx: &Tx<'_>,
     changes: &[AttributeChange],
     path: &FsPath,

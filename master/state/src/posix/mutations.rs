@@ -69,8 +69,8 @@ pub(crate) fn apply_all<'a>(
     Ok(last)
 }
 
-/// Returns whether `action` creates the inode that it leaves at its place. Refuses actions that create other inodes too, or whose
-/// cost would be too high for a list.
+/// Returns whether `action` creates the inode that it leaves at its place. Refuses actions that create other inodes too, whose
+/// cost would be too high for a list, or that mounts do not use.
 fn creates_inode(action: &EditAction) -> Result<bool, Refusal> {
     use EditAction as Is;
     match action {
@@ -78,6 +78,11 @@ fn creates_inode(action: &EditAction) -> Result<bool, Refusal> {
         | Is::Compose { .. }
         | Is::CopyRange(_)
         | Is::Version(_)
+        | Is::RemoveAll
+        | Is::Trash { .. }
+        | Is::Copy { .. }
+        | Is::Link { .. }
+        | Is::UpdateTarget
         | Is::Mkdir { parents: true, .. } => Err(Refusal::NotMutation),
         Is::CreateFile { options, .. } if options.parents => Err(Refusal::NotMutation),
         Is::Mkdir { .. }

@@ -15,7 +15,8 @@ use gabion_protocol::access::Reach;
 use gabion_protocol::ids::{Ino, RequestId, ServerId, StateTime};
 use gabion_protocol::limits::{GRANT_CHUNKS_MAX, LIST_PAGE_MAX, SNAPSHOT_DIRECTORY};
 use gabion_protocol::messages::master::{
-    Attributes, Entry, Page, QuotaReport, TrashAfter, TrashEntry, TrashId, TrashPage, TrashRef, TrashTotals,
+    AttributeFilter, Attributes, Entry, Page, QuotaReport, TrashAfter, TrashEntry, TrashId, TrashPage, TrashRef,
+    TrashTotals,
 };
 use gabion_protocol::path::FsPath;
 
@@ -24,8 +25,8 @@ use super::access::paths::{self, Need};
 use super::commands::reply::Refusal;
 use super::history;
 use super::key::{
-    self, AttributesKey, Chunk, ChunkKey, CountersKey, DentryKey, Extent, ExtentKey, INO_FIRST, InodeKey, Key,
-    ReclaimKey, ReplyKey, Revision, SnapshotKey, Total, TotalKey, TrashRecord, TrashTerms, TrashTermsKey,
+    self, Chunk, ChunkKey, CountersKey, DentryKey, Extent, ExtentKey, INO_FIRST, InodeKey, Key, ReclaimKey, ReplyKey,
+    Revision, SnapshotKey, Total, TotalKey, TrashRecord, TrashTerms, TrashTermsKey,
 };
 use super::lookup::extent_before;
 use super::namespace::snapshots::{self, ResolvedEntry};
@@ -138,23 +139,7 @@ pub fn place(rows: &dyn Rows, path: &FsPath) -> Result<(FsPath, bool), ReadError
 /// [`Refusal::NotFound`] if nothing is at the path; [`Refusal::NotDirectory`] if a file is where a directory must be;
 /// [`Refusal::TooManyLinks`] if following symlinks does not end; or [`ReadError::Rows`].
 pub fn attributes(rows: &dyn Rows, path: &FsPath) -> Result<Attributes, ReadError> {
-    let row = match snapshots::resolve_visible(rows, path, FinalSymlink::Keep)? {
-        ResolvedEntry::Entry(Place {
-            ino,
-            at,
-            is_bare: false,
-            ..
-        }) => {
-            let stored = history::get(rows, &AttributesKey(ino), at)?;
-            inodes::without_secrets(rows, ino, stored.unwrap_or_default().without_hidden())?
-        }
-        ResolvedEntry::Entry(_) | ResolvedEntry::List { .. } => key::Attributes::default(),
-    };
-    Ok(Attributes {
-        owner: row.owner,
-        group: row.group,
-        extended: row.extended.into_iter().collect(),
-    })
+    Ok(metadata::stat(rows, Ino::ROOT, path, &AttributeFilter::All)?.attributes)
 }
 
 /// Returns how many items a page has if a client asks for `asked`: at least one, and `most` at most.

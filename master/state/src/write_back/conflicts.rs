@@ -9,11 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_protocol::ids::{HolderId, Incarnation, Ino};
 use gabion_protocol::limits::DEPTH_MAX;
-use gabion_protocol::messages::master::{Edit, EditAction, MetadataRead, Query, SnapshotQuery, WriteBack};
+use gabion_protocol::messages::master::{MetadataRead, Query, SnapshotQuery, WriteBack};
 
 use super::backlogs;
 use super::footprint::Footprint;
-use crate::commands::client_command::{ClientCommand, ClientRequest};
+use crate::commands::client_command::{ClientCommand, ClientRequest, Removal, rules};
 use crate::commands::reply::{Outcome, Refusal};
 use crate::history::{inode_of, pins};
 use crate::key::{self, Delegation, DelegationKey, InodeKey, Kind, SessionHolderKey};
@@ -177,7 +177,7 @@ pub(crate) fn check_command(
         _ => only_removes(&request.op),
     };
     let removes = (result.is_ok() && may_pass_stall).then(|| changed(tx, Kind::Inode).collect::<Vec<_>>());
-    let removes_tree = matches!(request.op, ClientCommand::Remove { recursive: true, .. });
+    let removes_tree = rules(&request.op).removal == Some(Removal::Tree);
     let conflict = match covers.foreign(&footprint, removes.as_deref(), |cover| Some(cover.holder) == own)? {
         None if result.is_ok() => match of_changes(&mut covers, tx)? {
             // The removed directory is the only inode that such a command changes.
@@ -200,13 +200,7 @@ pub(crate) fn check_changes(tx: &Tx<'_>) -> Result<(), ApplyError> {
 /// Returns whether `op` does nothing but remove entries or a snapshot.
 #[must_use]
 pub fn only_removes(op: &ClientCommand) -> bool {
-    let removes = |edit: &Edit| matches!(edit.action, EditAction::Remove | EditAction::MoveToTrash);
-    match op {
-        ClientCommand::Remove { .. } | ClientCommand::MoveToTrash { .. } | ClientCommand::RemoveSnapshot { .. } => true,
-        ClientCommand::Edit(edit) => removes(edit),
-        ClientCommand::Mutate(mutations) => mutations.iter().all(|mutation| removes(&mutation.edit)),
-        _ => false,
-    }
+    rules(op).removal.is_some()
 }
 
 /// Returns the inodes for which `tx` has written a row of this `kind`.

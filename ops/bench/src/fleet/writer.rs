@@ -6,7 +6,8 @@ use std::sync::Arc;
 use anyhow::Result;
 use gabion_protocol::checksum::RunningCrc;
 use gabion_protocol::messages::master::{
-    Change, FileChange, Op, PlacementRequest, Query, Response, Seal, SpliceAt, UploadOptions,
+    Change, ChangeOptions, Edit, EditAction, FileChange, Op, PlacementRequest, Query, Response, Seal, SizeHint,
+    SpliceAt, UploadOptions,
 };
 use gabion_protocol::{FsPath, Ino, ServerId, UploadGeneration};
 
@@ -44,19 +45,26 @@ impl Writer {
 
     /// Writes a file whose chunks have `length` bytes each.
     async fn create(&mut self, path: FsPath, placements: PlacementRequest, length: u64) -> Result<Ino> {
-        let (upload, generation, seals) = self.upload(path, placements, length).await?;
+        let (upload, generation, seals) = self.upload(path.clone(), placements, length).await?;
         let whole = seals
             .iter()
             .fold(RunningCrc::default(), |whole, seal| whole.with(seal.crc, seal.length));
-        let commit = Op::Commit {
+        let action = EditAction::Commit {
             upload,
             generation,
             seals,
             length: whole.len(),
             crc: whole.crc(),
         };
+        let (base, options) = (Ino::ROOT, ChangeOptions::default());
+        let commit = Op::Edit(Box::new(Edit {
+            base,
+            path,
+            action,
+            options,
+        }));
         match self.caller.command(commit).await? {
-            Response::Entry(entry) => Ok(entry.ino),
+            Response::Metadata(file) => Ok(file.entry.ino),
             other => Err(unexpected(&other).into()),
         }
     }
@@ -93,10 +101,11 @@ impl Writer {
             mode: 0o644,
             modified_ms: None,
         };
-        let open = Op::OpenUpload {
+        let open = Op::OpenSized {
             path,
             options,
             placements,
+            room: SizeHint::Growing,
         };
         let answer = self.caller.command(open).await?;
         let Response::Upload {

@@ -47,6 +47,32 @@ pub(super) fn atomic_calls() -> Vec<String> {
 }
 
 #[test]
+fn golden_actions_of_level_6() {
+    use master::EditAction;
+    let actions = [
+        EditAction::RemoveAll,
+        EditAction::Trash { recursive: true },
+        EditAction::Copy {
+            sources: Vec::new(),
+            replace: true,
+            parents: false,
+            keep_time: true,
+        },
+        EditAction::Link {
+            target: "t".to_owned(),
+            replace: true,
+            parents: false,
+            modified_ms: Some(-1),
+        },
+        EditAction::UpdateTarget,
+    ];
+    assert_eq!(
+        lines("", &actions),
+        [" 14", " 1501", " 1600010001", " 17017401000101", " 18"]
+    );
+}
+
+#[test]
 fn golden_permissions() {
     assert_eq!(
         lines("", &[master::AttributeChange::Inherit { mode: 0o644 }]),

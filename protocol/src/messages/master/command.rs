@@ -6,8 +6,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    AttributeChange, CopyFiles, FileChange, FileVersion, LinkChange, QuotaChange, Seal, SizeHint, TrashId, TrashRef,
-    TreeCopy, UploadOptions,
+    AttributeChange, CopyFiles, Edit, FileChange, FileVersion, QuotaChange, Seal, SizeHint, TrashId, TrashRef,
+    TreeCopy, UploadOptions, WriteBack,
 };
 use crate::ids::{ChunkId, Ino, ReplicaNumber, RequestId, ServerId, UploadGeneration};
 use crate::keys::Identity;
@@ -74,25 +74,19 @@ pub struct PlacementRequest {
 /// It has two stages: [`Op`], as a client sends it, and [`ClientCommand<Logged>`], as the leader logs it. They differ
 /// in the few fields that the leader fills in ([`Stage`]). Both are written as their fields, one after the other, so a
 /// command whose fields are the same in both stages has the same bytes. Variants are only ever appended.
+///
+/// Clients change the namespace with an [`Edit`]. The hidden variants are [plain commands](crate::previous::commands).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(bound = "")]
 pub enum ClientCommand<S: Stage> {
-    /// Creates a directory. Answer: `Response::Entry`.
-    Mkdir {
-        /// The path of the directory.
-        path: FsPath,
-        /// Whether missing directories above it are created, and a directory that exists already is no error.
-        parents: bool,
-        /// Permission bits.
-        mode: u32,
-    },
-    /// Begins an upload: creates an inode without a name and grants its first chunks. Answer: `Response::Upload`.
+    /// The plain form of the edit `Mkdir`.
+    #[doc(hidden)]
+    Mkdir { path: FsPath, parents: bool, mode: u32 },
+    /// The plain form of `OpenSized`, for a file of unknown length.
+    #[doc(hidden)]
     OpenUpload {
-        /// The path that the file gets with the commit.
         path: FsPath,
-        /// How it is stored.
         options: UploadOptions,
-        /// The chunks to grant.
         placements: S::Placements,
     },
     /// Grants more chunks to an upload. Answer: `Response::Chunks`.
@@ -106,26 +100,20 @@ pub enum ClientCommand<S: Stage> {
         /// Granted chunks that the writer gave up, whose replicas are dropped.
         abandoned: Vec<ChunkId>,
     },
-    /// Records sealed chunks of an upload, at most [`crate::limits::BATCH_ROWS_MAX`]. Answer: `Response::Done`.
+    /// The plain form of `SealSparse`, for a file without holes.
+    #[doc(hidden)]
     SealChunks {
-        /// The inode of the upload.
         upload: Ino,
-        /// The generation of the upload's owner.
         generation: UploadGeneration,
-        /// The sealed chunks, in file order, following those recorded before.
         seals: Vec<Seal>,
     },
-    /// Records the last sealed chunks of an upload and makes the file visible at its path. Answer: `Response::Entry`.
+    /// The plain form of the edit `Commit`.
+    #[doc(hidden)]
     Commit {
-        /// The inode of the upload.
         upload: Ino,
-        /// The generation of the upload's owner.
         generation: UploadGeneration,
-        /// The sealed chunks that are not recorded yet.
         seals: Vec<Seal>,
-        /// Length of the file, bytes; refused unless it equals that of the recorded chunks.
         length: u64,
-        /// CRC-32 of the file; refused unless it equals the one combined from the chunks.
         crc: u32,
     },
     /// Aborts an upload, whose chunks are removed. Answer: `Response::Done`, also if it is gone already.
@@ -140,22 +128,12 @@ pub enum ClientCommand<S: Stage> {
         /// The inode of each upload, and the generation of its owner; at most [`crate::limits::BATCH_ROWS_MAX`].
         uploads: Vec<(Ino, UploadGeneration)>,
     },
-    /// Renames a file, directory or symlink. Answer: `Response::Entry`.
-    Rename {
-        /// The path it has.
-        from: FsPath,
-        /// The path it gets.
-        to: FsPath,
-        /// Whether a file may be replaced, or an empty directory by a directory.
-        replace: bool,
-    },
-    /// Removes a file or directory for good. Answer: `Response::Removed`.
-    Remove {
-        /// The path of the file or directory.
-        path: FsPath,
-        /// Whether a directory is removed with all that it holds.
-        recursive: bool,
-    },
+    /// The plain form of the edit `Rename`.
+    #[doc(hidden)]
+    Rename { from: FsPath, to: FsPath, replace: bool },
+    /// The plain form of the edit `Remove` or `RemoveAll`.
+    #[doc(hidden)]
+    Remove { path: FsPath, recursive: bool },
     /// Reports a replica that cannot be trusted. Answer: `Response::Done`. The masters keep the report until the
     /// chunkserver has read its replica again; meanwhile readers are sent to other replicas first.
     ReportDamage {
@@ -168,13 +146,9 @@ pub enum ClientCommand<S: Stage> {
         /// A description of the damage, for people.
         what: String,
     },
-    /// Creates an empty file, in one log entry and without a chunk. Answer: `Response::Entry`.
-    CreateFile {
-        /// The path of the file.
-        path: FsPath,
-        /// How bytes that are appended later are stored, and whether the file may replace another.
-        options: UploadOptions,
-    },
+    /// The plain form of the edit `CreateFile`.
+    #[doc(hidden)]
+    CreateFile { path: FsPath, options: UploadOptions },
     /// Grants a chunk pool: chunks for small files that have no name yet, one chunk for each file. Answer:
     /// `Response::Upload` with the inode of the pool, whose lease is renewed and given up like an upload's. The file
     /// that takes the n-th chunk (from 0) will have the inode n + 1 after the pool's, so that chunkservers can store
@@ -185,27 +159,18 @@ pub enum ClientCommand<S: Stage> {
         /// The chunks to grant.
         placements: S::Placements,
     },
-    /// Creates a file whose only chunk is one of a chunk pool. Answer: `Response::Entry`.
+    /// The plain form of the edit `CreateFile`.
+    #[doc(hidden)]
     PutFile {
-        /// The path of the file.
         path: FsPath,
-        /// How the file is stored; its number of replicas must be that of the pool.
         options: UploadOptions,
-        /// The inode of the chunk pool.
         pool: Ino,
-        /// The generation of the pool's owner.
         generation: UploadGeneration,
-        /// The sealed chunk, at offset 0: its length and CRC are those of the file.
         seal: Seal,
     },
-    /// Moves a file or directory to the trash, or removes it for good if the cluster has no trash. Answer:
-    /// `Response::Trashed`, or `Response::Removed`.
-    MoveToTrash {
-        /// The path of the file or directory.
-        path: FsPath,
-        /// Whether a directory is moved with all that it holds.
-        recursive: bool,
-    },
+    /// The plain form of the edit `Trash`.
+    #[doc(hidden)]
+    MoveToTrash { path: FsPath, recursive: bool },
     /// Restores a file or a whole tree from the trash, in one step. Answer: `Response::Entry`.
     Restore {
         /// The entry of the trash.
@@ -219,17 +184,15 @@ pub enum ClientCommand<S: Stage> {
         /// The entries to remove.
         entries: Vec<TrashId>,
     },
-    /// Changes permission bits or modification time of a file or directory. Answer: `Response::Entry`.
+    /// The plain form of the edit `UpdateTarget`.
+    #[doc(hidden)]
     SetAttributes {
-        /// The path of the file or directory.
         path: FsPath,
-        /// The new permission bits; unchanged if `None`.
         mode: Option<u32>,
-        /// The new modification time, milliseconds since 1970; unchanged if `None`.
         modified_ms: Option<i64>,
     },
-    /// Creates a file from the contents of others, one after the other, in one step and without moving a byte: the new
-    /// file shares their chunks. Later changes to one of them do not show in the others. Answer: `Response::Entry`.
+    /// The plain form of the edit `Copy`.
+    #[doc(hidden)]
     Copy(CopyFiles),
     /// Adds a part of a file to the end of an upload by reference: for copies of more extents than one command may
     /// take. All parts are of the file as it was at the first such command. Answer: `Response::Copied`.
@@ -245,25 +208,17 @@ pub enum ClientCommand<S: Stage> {
         /// The version that the answer before named: refused if the path leads to another file.
         version: Option<FileVersion>,
     },
-    /// Begins an upload that outlives its client, or takes over the one that the same identity left unfinished for the
-    /// same path. Grants no chunk. Answer: `Response::Resumed`.
+    /// The plain form of `ResumeSized`, for a file of unknown length.
+    #[doc(hidden)]
     ResumeUpload {
-        /// The path that the file gets with the commit.
         path: FsPath,
-        /// How the file is stored. An upload that was begun with another number of replicas or chunk size is given up.
         options: UploadOptions,
-        /// The identity that owns the upload, and may take it over.
         owner: S::Owner,
-        /// Milliseconds that the upload is kept after its lease has ended, at most [`crate::limits::RESUME_MS_MAX`].
         keep_ms: u64,
     },
-    /// Changes owner, group or an extended attribute of a file or directory. Answer: `Response::Entry`.
-    ChangeAttributes {
-        /// The path of the file or directory.
-        path: FsPath,
-        /// The change.
-        change: AttributeChange,
-    },
+    /// The plain form of the edit `UpdateTarget`.
+    #[doc(hidden)]
+    ChangeAttributes { path: FsPath, change: AttributeChange },
     /// Changes the content, replicas or write lease of an existing file. Answer: see each [`super::Change`].
     ChangeFile(FileChange),
     /// Changes the admin state of a chunkserver. For operators only. Answer: `Response::Done`.
@@ -296,8 +251,8 @@ pub enum ClientCommand<S: Stage> {
         /// The name of the snapshot.
         name: String,
     },
-    /// As [`ClientCommand::OpenUpload`], by a writer who says how much space the upload will take: it is reserved where
-    /// quotas ask for it. Answer: `Response::Upload`.
+    /// Begins an upload: creates an inode without a name, grants its first chunks, and reserves space where quotas require
+    /// it. Answer: `Response::Upload`.
     OpenSized {
         /// The path that the file gets with the commit.
         path: FsPath,
@@ -308,11 +263,12 @@ pub enum ClientCommand<S: Stage> {
         /// What the writer knows of the final size.
         room: SizeHint,
     },
-    /// As [`ClientCommand::ResumeUpload`], for a file whose length is known. Answer: `Response::Resumed`.
+    /// Begins an upload that outlives its client, or takes over the one that the same identity left unfinished for the
+    /// same path. Grants no chunk. Answer: `Response::Resumed`.
     ResumeSized {
         /// The path that the file gets with the commit.
         path: FsPath,
-        /// How it is stored.
+        /// How it is stored. An upload that was begun with another number of replicas or chunk size is aborted.
         options: UploadOptions,
         /// The identity that owns the upload, and may take it over.
         owner: S::Owner,
@@ -330,11 +286,11 @@ pub enum ClientCommand<S: Stage> {
     },
     /// Copies a directory with all that it holds by reference, in steps. Answer: `Response::TreeCopied`.
     CopyTree(TreeCopy),
-    /// Creates a symlink, or changes the attributes of one. Answer: `Response::Entry`.
+    /// The plain form of the edit `Link` or `Update`.
+    #[doc(hidden)]
     Link(LinkChange),
-    /// Records sealed chunks of a file with holes: between the chunks, and up to `length`, the file reads as zeros that
-    /// no chunk holds. Masters that do not support holes refuse it. With no seals and the length that is recorded
-    /// already it changes nothing, and so tells whether they do. Answer: `Response::Done`.
+    /// Records sealed chunks of an upload, at most [`crate::limits::BATCH_ROWS_MAX`]. Any gap between the chunks, or between
+    /// the last one and `length`, is a hole that reads as zeros. Answer: `Response::Done`.
     SealSparse {
         /// The inode of the upload.
         upload: Ino,
@@ -345,17 +301,17 @@ pub enum ClientCommand<S: Stage> {
         /// Length of the file so far, bytes, with the hole behind the last chunk.
         length: u64,
     },
-    /// Changes a place that is named from an inode, under a precondition and with attributes. Needs feature level 2.
+    /// Changes a place that is named from an inode, under a precondition and with attributes.
     /// Answer: see each [`super::EditAction`].
-    Edit(Box<super::Edit>),
+    Edit(Box<Edit>),
     /// Creates files from chunks that the masters have lost, with all steps or none. For operators only. Answer: `Response::Done`.
     Salvage(Vec<super::SalvageStep>),
     /// Registers, joins or ends a holder of file locks. Answer: see each [`super::HolderCommand`].
     Holder(super::HolderCommand),
     /// Makes up to [`crate::limits::MUTATIONS_MAX`] changes in their order, all or none. Answer: `Response::Mutated`.
     Mutate(Vec<super::Mutation>),
-    /// Takes or returns a delegation, or stores what a mount has queued. Answer: see [`super::WriteBack`].
-    WriteBack(super::WriteBack),
+    /// Takes or returns a delegation, or stores what a mount has queued. Answer: see [`WriteBack`].
+    WriteBack(WriteBack),
     /// Changes the schedule of a directory, or locks one of its snapshots. Answer: `Response::Done`.
     KeepSnapshots {
         /// The path of the directory.
@@ -386,6 +342,29 @@ pub enum ClientCommand<S: Stage> {
     },
 }
 
+/// The plain commands that do not follow a symlink at the end of their path **[format]**.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LinkChange {
+    Make {
+        path: FsPath,
+        target: String,
+        replace: bool,
+        parents: bool,
+        modified_ms: Option<i64>,
+    },
+    SetAttributes {
+        path: FsPath,
+        modified_ms: Option<i64>,
+        owner: Option<String>,
+        group: Option<String>,
+    },
+    ChangeAttributes {
+        path: FsPath,
+        change: AttributeChange,
+    },
+}
+
 /// Moves a command into its next stage: by its fields where they are the same, and by the rules behind them where they
 /// are not.
 macro_rules! into_stage {
@@ -396,6 +375,20 @@ macro_rules! into_stage {
             $($different)*
         }
     };
+}
+
+impl<S: Stage> ClientCommand<S> {
+    /// Returns the edits that the command carries, in their order.
+    pub fn edits(&self) -> impl Iterator<Item = &Edit> {
+        let (single, mutations, queued) = match self {
+            Self::Edit(edit) => (Some(&**edit), &[][..], &[][..]),
+            Self::Mutate(mutations) => (None, &mutations[..], &[][..]),
+            Self::WriteBack(WriteBack::Store { mutations, .. }) => (None, &[][..], &mutations[..]),
+            _ => (None, &[][..], &[][..]),
+        };
+        let mutations = mutations.iter().chain(queued.iter().map(|queued| &queued.mutation));
+        single.into_iter().chain(mutations.map(|mutation| &mutation.edit))
+    }
 }
 
 impl Op {

@@ -49,7 +49,7 @@ pub use admin::space::{
 };
 pub use admin::upgrade::{MasterLevel, UpgradeStatus};
 pub use call_rules::{CallRules, Purpose};
-pub use command::{ClientCommand, Logged, Op, PlacementRequest, Requested, SessionCommand, Stage};
+pub use command::{ClientCommand, LinkChange, Logged, Op, PlacementRequest, Requested, SessionCommand, Stage};
 pub use envelope::{
     Call, ChunkserverCall, CommandCall, CommandFields, Envelope, QueryFields, ReplyFields, RequestFields,
 };
@@ -61,7 +61,6 @@ pub use files::edit::{
 };
 pub use files::handle::FileHandle;
 pub use files::key_listing::{KeyPage, KeyQuery, ListedKey, ListedVersion, VersionPage};
-pub use files::links::LinkChange;
 pub use files::metadata::{
     Age, AttributeFilter, Computed, DirectoryUse, Metadata, MetadataPage, MetadataQuery, MetadataRead,
 };

@@ -70,7 +70,7 @@ pub enum Query {
     },
     /// Reads how many replicas repair is making. Answer: `Response::Repairs`.
     Repairs,
-    /// Reads owner, group and extended attributes. Answer: `Response::Attributes`.
+    /// Reads the attributes of [`Self::Metadata`]. Only the previous release sends this. Answer: `Response::Attributes`.
     Attributes {
         /// The path of the file or directory.
         path: FsPath,

@@ -1,14 +1,13 @@
 //! Ends a writer: it either commits its file, or aborts the upload.
 
 use futures_util::future::BoxFuture;
-use gabion_protocol::messages::master::{ChangeOptions, Entry, Metadata, Op, Response};
+use gabion_protocol::messages::master::{ChangeOptions, Entry, Metadata};
 
-use super::FileWriter;
+use super::{FileWriter, create_empty};
 #[cfg(doc)]
 use crate::CreateOptions;
 use crate::Error;
 use crate::base::error::Context as _;
-use crate::data::edit::{self, publishing};
 use crate::data::write::packet::Packet;
 use crate::data::write::{chunk, chunk_pool};
 
@@ -20,7 +19,7 @@ impl FileWriter {
     /// As [`Client::create`](crate::Client::create), because the path may be taken or missing by now. The file has not
     /// appeared then, except that it may have after [`gabion_protocol::ErrorCode::OutcomeUnknown`].
     pub async fn finish(self) -> Result<Entry, Error> {
-        Ok(edit::entry(self.publish(None).await?)?)
+        Ok(self.finish_with(ChangeOptions::default()).await?.entry)
     }
 
     /// Finishes the file as [`Self::finish`] does, and compares and sets what `options` say in the same step. To replace
@@ -28,17 +27,13 @@ impl FileWriter {
     ///
     /// # Errors
     /// As [`Self::finish`]; [`ErrorCode::PreconditionFailed`].
-    pub async fn finish_with(self, options: ChangeOptions) -> Result<Metadata, Error> {
-        Ok(edit::metadata(self.publish(Some(&options)).await?)?)
-    }
-
-    async fn publish(mut self, options: Option<&ChangeOptions>) -> Result<Response, Error> {
+    pub async fn finish_with(mut self, options: ChangeOptions) -> Result<Metadata, Error> {
         self.check_failed()?;
         self.begin()?;
         match self.finish_all(options).await {
-            Ok(answer) => {
+            Ok(file) => {
                 self.is_finished = true;
-                Ok(answer)
+                Ok(file)
             }
             Err(error) => {
                 let error = self.fail(error);
@@ -48,11 +43,11 @@ impl FileWriter {
         }
     }
 
-    fn finish_all<'a>(&'a mut self, options: Option<&'a ChangeOptions>) -> BoxFuture<'a, Result<Response, Error>> {
+    fn finish_all(&mut self, options: ChangeOptions) -> BoxFuture<'_, Result<Metadata, Error>> {
         Box::pin(self.finish_here(options))
     }
 
-    async fn finish_here(&mut self, options: Option<&ChangeOptions>) -> Result<Response, Error> {
+    async fn finish_here(&mut self, options: ChangeOptions) -> Result<Metadata, Error> {
         if let Some((buffer, filled)) = self.filling.take() {
             self.take(Packet::new(buffer.freeze().slice(..filled))).await?;
         }
@@ -74,23 +69,17 @@ impl FileWriter {
     }
 
     /// Makes a file appear that consists of one small packet, or is empty.
-    async fn finish_small(
-        &mut self,
-        packet: Option<Packet>,
-        change: Option<&ChangeOptions>,
-    ) -> Result<Response, Error> {
+    async fn finish_small(&mut self, packet: Option<Packet>, change: ChangeOptions) -> Result<Metadata, Error> {
         let options = self.options.clone().into();
         let Some(packet) = packet else {
-            let path = self.path.clone();
-            let op = publishing(Op::CreateFile { path, options }, &self.path, change);
-            return Ok(self.client.masters.command(op).await?);
+            return create_empty(&self.client, &self.path, options, change).await;
         };
         let paths = (&self.path, self.hinted_path());
-        let answer = chunk_pool::put_file(&self.client, paths, &options, &packet, change).await?;
+        let file = chunk_pool::put_file(&self.client, paths, &options, &packet, change).await?;
         if let Some(progress) = &self.progress {
             progress(packet.bytes.len() as u64);
         }
-        Ok(answer)
+        Ok(file)
     }
 
     /// Gives the file up: nothing appears, and what was stored is deleted.

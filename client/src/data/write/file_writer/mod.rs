@@ -9,9 +9,9 @@ use std::sync::Arc;
 use gabion_protocol::buffer::Buffer;
 use gabion_protocol::hint::{FileName, Origin, Position};
 use gabion_protocol::limits::SMALL_CHUNK_BYTES;
-use gabion_protocol::messages::master::{Entry, Op, Seal, SizeHint, UploadOptions};
+use gabion_protocol::messages::master::{ChangeOptions, EditAction, Metadata, Seal, SizeHint, UploadOptions};
 use gabion_protocol::process::write_time_us;
-use gabion_protocol::{FsPath, WireError};
+use gabion_protocol::{FsPath, Ino, WireError};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -103,7 +103,7 @@ impl FileWriter {
     /// Returns the inode of the upload, once it is open at the masters.
     #[doc(hidden)]
     #[must_use]
-    pub fn upload_inode(&self) -> Option<crate::Ino> {
+    pub fn upload_inode(&self) -> Option<Ino> {
         self.upload.as_ref().map(|upload| upload.ino)
     }
 
@@ -338,12 +338,19 @@ pub(super) fn cannot_write(path: &FsPath, error: impl Into<Error>) -> Error {
     retold(format!("cannot write {path}"), path, error)
 }
 
-/// Creates an empty file and returns its entry.
-pub(crate) async fn create_empty(client: &ClientState, path: &FsPath, options: UploadOptions) -> Result<Entry, Error> {
-    let op = Op::CreateFile {
-        path: path.clone(),
-        options,
-    };
-    let answer = client.masters.command(op).await;
-    answer.and_then(edit::entry).map_err(|error| cannot_write(path, error))
+/// Creates an empty file and returns it.
+pub(crate) async fn create_empty(
+    client: &ClientState,
+    path: &FsPath,
+    options: UploadOptions,
+    change: ChangeOptions,
+) -> Result<Metadata, Error> {
+    let action = EditAction::CreateFile { options, chunk: None };
+    let answer = client
+        .masters
+        .command(edit::edit(Ino::ROOT, path, action, change))
+        .await;
+    answer
+        .and_then(edit::metadata)
+        .map_err(|error| cannot_write(path, error))
 }

@@ -106,3 +106,36 @@ fn a_command_works_as_for_a_full_key_or_is_denied_and_changes_nothing() {
         }
     }
 }
+
+/// During an upgrade, clients send a plain command in place of an action that the previous release lacks.
+#[test]
+#[rustfmt::skip]
+fn an_edit_changes_the_same_rows_as_its_plain_command() {
+    use gabion_protocol::messages::master::{AttributeChange, AttributeUpdate};
+    let mut machine = Machine::with_access_control();
+    let mut ann = KeyClient::new(&machine, "ann", 1);
+    ann.put(&mut machine, "/d/f");
+    let setuid = ClientCommand::SetAttributes { path: path("/d/f"), mode: Some(0o4755), modified_ms: None };
+    ann.run_all(&mut machine, [setuid, symlink("/link", "/d/f")]);
+    let (none, sources) = (AttributeUpdate::default, vec![path("/d/f")]);
+    let owner = AttributeChange::Owner { owner: Some("bob".to_owned()), group: None };
+    let edits = [
+        ("/d", EditAction::RemoveAll, none()),
+        ("/d", EditAction::Trash { recursive: true }, none()),
+        ("/new/copy", EditAction::Copy { sources, replace: false, parents: true, keep_time: true }, none()),
+        ("/link", EditAction::Link { target: "d".to_owned(), replace: true, parents: false, modified_ms: Some(9) }, none()),
+        ("/link", EditAction::UpdateTarget, AttributeUpdate { mode: Some(0o600), modified_ms: Some(9), ..none() }),
+        ("/link", EditAction::UpdateTarget, AttributeUpdate { changes: vec![owner], ..none() }),
+    ];
+    for (at, action, attributes) in edits {
+        let options = ChangeOptions { attributes, ..ChangeOptions::default() };
+        let edit = Edit { base: Ino::ROOT, path: path(at), action, options };
+        let plain = gabion_protocol::previous::commands::downgrade(edit.clone()).into_logged(&identity("ann"), Vec::new());
+        assert_eq!(plain.edits().count(), 0, "{plain:?}");
+        let (mut by_edit, mut by_plain) = (machine.fork(), machine.fork());
+        ann.run(&mut by_edit, ClientCommand::Edit(Box::new(edit))).unwrap();
+        ann.run(&mut by_plain, plain.clone()).unwrap();
+        assert!(!by_edit.changed_since(&machine).is_empty(), "{plain:?}");
+        assert!(by_edit.changed_since(&by_plain).is_empty(), "{plain:?}");
+    }
+}

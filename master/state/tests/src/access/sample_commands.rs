@@ -160,9 +160,15 @@ pub(super) fn aimed_at(machine: &Machine, target: &Target, edit_options: &Change
         Write: Share(share((Ino::ROOT, own_file()), own_ino)),
         Write: Allocate(gabion_protocol::messages::master::Allocation::Extend { length: 20 }),
         Manage: Version(VersionAction::Delete { id: VersionId::Null, bypass_governance: false }),
+        Manage: RemoveAll,
+        Write: Trash { recursive: true },
+        Write: Copy { sources: vec![own_file()], replace: true, parents: true, keep_time: true },
+        Write: Link { target: text(), replace: true, parents: true, modified_ms: None },
+        Write: UpdateTarget,
     };
     let edits_from_target = [
         (Needs::Read, EditAction::Compose { sources: vec![file()] }),
+        (Needs::Read, EditAction::Copy { sources: vec![file()], replace: false, parents: false, keep_time: true }),
         (Needs::Read, EditAction::CopyRange(range(file()))),
         (Needs::Write, EditAction::Rename { from_base, from: from.clone(), replace: true }),
         (Needs::Write, EditAction::HardLink { file: ino }),

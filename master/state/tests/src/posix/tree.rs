@@ -250,7 +250,12 @@ impl Tree {
             | EditAction::Compose { .. }
             | EditAction::CopyRange(_)
             | EditAction::Version(_)
-            | EditAction::Allocate(_) => return None,
+            | EditAction::Allocate(_)
+            | EditAction::RemoveAll
+            | EditAction::Trash { .. }
+            | EditAction::Copy { .. }
+            | EditAction::Link { .. }
+            | EditAction::UpdateTarget => return None,
         }
         if let Some(file) =
             found.filter(|ino| options.keep_open && matches!(self.nodes[ino].kind, Kind::File(_) | Kind::Fifo))

@@ -31,7 +31,7 @@ pub struct Edit {
 pub enum EditAction {
     /// Does nothing but what the options say. A symlink at the place is not followed.
     Update,
-    /// Creates a directory, as `Op::Mkdir` does.
+    /// Creates a directory.
     Mkdir {
         /// Whether missing directories above it are created, and a directory that exists already is no error.
         parents: bool,
@@ -50,7 +50,8 @@ pub enum EditAction {
         /// Its content.
         chunk: Option<SealedChunk>,
     },
-    /// Ends an upload, as `Op::Commit` does. The place is that of the upload; the edit's path is for messages.
+    /// Records the last sealed chunks of an upload, and makes the file visible. The place is that of the upload, and the edit's
+    /// path is only used in messages.
     Commit {
         /// The inode of the upload.
         upload: Ino,
@@ -58,12 +59,12 @@ pub enum EditAction {
         generation: UploadGeneration,
         /// The sealed chunks that are not recorded yet.
         seals: Vec<Seal>,
-        /// Length of the file, bytes.
+        /// The length of the file in bytes. It must equal that of the recorded chunks.
         length: u64,
-        /// CRC-32 of the file.
+        /// The CRC-32 of the file. It must equal the one combined from the chunks.
         crc: u32,
     },
-    /// Creates a file from others by reference, as `Op::Copy` does. It replaces a file, and creates missing directories.
+    /// Does what [`Self::Copy`] does with `replace` and `parents`. Masters of the previous release know only this form.
     Compose {
         /// The paths of the files, from the root.
         sources: Vec<FsPath>,
@@ -79,7 +80,8 @@ pub enum EditAction {
     },
     /// Removes a file, symlink or empty directory for good. Answer: `Response::Removed`.
     Remove,
-    /// Moves a file, symlink or empty directory to the trash. Answer: as `Op::MoveToTrash`.
+    /// Moves a file, symlink or empty directory to the trash, even while the masters' disks are full. Answer:
+    /// `Response::Trashed`, or `Response::Removed` if the cluster has no trash.
     MoveToTrash,
     /// Changes ranges and the length of a file.
     Write(RangeChanges),
@@ -121,6 +123,42 @@ pub enum EditAction {
     Allocate(Allocation),
     /// Changes the versions at the place.
     Version(VersionAction),
+    /// Permanently removes a file, a symlink, or a directory with all that it holds. Answer: `Response::Removed`.
+    ///
+    /// This and the following actions need feature level 6. Until then, see [`crate::previous::commands`].
+    RemoveAll,
+    /// Does what [`Self::MoveToTrash`] does, for a sender that can choose a permanent removal instead. It is therefore refused
+    /// while the masters' disks are full.
+    Trash {
+        /// Whether a directory is moved with all that it holds.
+        recursive: bool,
+    },
+    /// Creates a file from the contents of others, one after the other. The new file shares their chunks, so no data is moved.
+    Copy {
+        /// The paths of the files from the root, at most [`crate::limits::BATCH_ROWS_MAX`]. Together they may have
+        /// [`crate::limits::COPY_EXTENTS_MAX`] extents.
+        sources: Vec<FsPath>,
+        /// Whether an existing file may be replaced.
+        replace: bool,
+        /// Whether missing directories above the new file are created.
+        parents: bool,
+        /// Whether the new file gets the modification time of the first source.
+        keep_time: bool,
+    },
+    /// Creates a symlink, with more options than [`Self::Symlink`].
+    Link {
+        /// The symlink's target: 1 to [`crate::limits::PATH_BYTES_MAX`] bytes, none of them zero.
+        target: String,
+        /// Whether a file or another symlink may be replaced.
+        replace: bool,
+        /// Whether missing directories above it are created.
+        parents: bool,
+        /// The modification time in milliseconds since 1970; the time of the command if `None`.
+        modified_ms: Option<i64>,
+    },
+    /// Does what [`Self::Update`] does, but follows a symlink at the place. As with `chown`, a new owner or group clears the
+    /// setuid and setgid bits of a file.
+    UpdateTarget,
 }
 
 /// A range of a file that is copied. The masters see no bytes, so they can give each extent of the copy a CRC only if the range

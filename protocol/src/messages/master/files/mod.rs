@@ -5,7 +5,6 @@ pub(super) mod change;
 pub(super) mod edit;
 pub(super) mod handle;
 pub(super) mod key_listing;
-pub(super) mod links;
 pub(super) mod metadata;
 pub(super) mod namespace;
 pub(super) mod posix;
