@@ -2,7 +2,7 @@
 
 use gabion_protocol::limits::KEEP_OPEN_MS;
 use gabion_protocol::messages::master::{
-    Allocation, AttributeChange, Change, CommandFields, FileChange, LinkChange, TrashRef,
+    Allocation, AttributeChange, Change, CommandFields, FileChange, TrashRef,
 };
 
 use super::*;
