@@ -3,8 +3,8 @@
 pub(crate) mod chain;
 pub mod codec;
 pub(crate) mod database;
-mod journal;
 pub(crate) mod keys;
+mod migrate;
 pub(crate) mod old_entries;
 pub(crate) mod retention;
 pub(crate) mod scan;

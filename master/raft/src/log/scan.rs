@@ -7,7 +7,7 @@ use rocksdb::{DB, IteratorMode, ReadOptions};
 
 use crate::log::chain::{Chain, LogError};
 use crate::log::codec;
-use crate::log::journal::Journal;
+use crate::log::migrate::journal::Journal;
 use crate::log::keys::{self, Row};
 use crate::log::tail::Tail;
 use crate::log::wal;

@@ -19,7 +19,7 @@ use crate::failure::Failure;
 use crate::log::chain::LogError;
 use crate::log::codec;
 use crate::log::database::Database;
-use crate::log::journal;
+use crate::log::migrate::journal;
 use crate::log::keys::{self, Row};
 use crate::log::scan::scan;
 use crate::log::sizes::LogSizes;

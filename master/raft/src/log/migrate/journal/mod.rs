@@ -34,12 +34,12 @@ const SECTOR_BYTES: usize = 512;
 const FILE_BYTES: usize = SLOTS as usize * SLOT_BYTES;
 
 /// The content of a journal's file. A missing file is an error only if the database relies on it.
-pub(super) struct Journal(io::Result<Vec<u8>>);
+pub(in crate::log) struct Journal(io::Result<Vec<u8>>);
 
 impl Journal {
     /// Reads the journal of the log in `dir`. If a master may be running, call this before opening the database, because the master
     /// discards records as soon as the database has them.
-    pub(super) fn read(dir: &Path) -> Self {
+    pub(in crate::log) fn read(dir: &Path) -> Self {
         Self(std::fs::read(dir.join(FILE_NAME)))
     }
 
@@ -47,7 +47,7 @@ impl Journal {
     ///
     /// # Errors
     /// [`LogError`] if the database relies on a journal that is missing, unreadable or damaged.
-    pub(super) fn rows_after(self, db: &DB) -> Result<Option<Vec<Row>>, LogError> {
+    pub(in crate::log) fn rows_after(self, db: &DB) -> Result<Option<Vec<Row>>, LogError> {
         let Some(stored) = db.get(keys::JOURNAL).map_err(LogError::database(db.path()))? else {
             return Ok(None);
         };
@@ -67,7 +67,7 @@ impl Journal {
 ///
 /// # Errors
 /// As [`Journal::rows_after`], or if the database cannot be written.
-pub(super) fn import(db: &DB, space: Option<&Space>) -> Result<(), LogError> {
+pub(in crate::log) fn import(db: &DB, space: Option<&Space>) -> Result<(), LogError> {
     if let Some(rows) = Journal::read(db.path()).rows_after(db)? {
         let mut batch = WriteBatch::default();
         rows.iter().for_each(|(key, value)| batch.put(key, value));

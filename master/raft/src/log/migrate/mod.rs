@@ -1,0 +1,3 @@
+//! What exists only for the logs of earlier releases.
+
+pub(super) mod journal;
