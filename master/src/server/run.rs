@@ -255,7 +255,6 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
     let listeners: [BoxFuture<'static, ()>; _] = [
         Box::pin(overview::serve_followers(Arc::clone(&master))),
         Box::pin(count_leader_changes(Arc::clone(&master))),
-        Box::pin(master.raft.clone().recycle_log_after_upgrade()),
         Box::pin(super::paths::watch::monitor_paths(Arc::clone(&master))),
         Box::pin(tls::store_changes(Arc::clone(&master))),
         Box::pin(async move { watched.raft.watch_fitness(|| watched.nearly_full_voters()).await }),

@@ -338,7 +338,7 @@ fn masters_go_on_after_the_end_of_their_quota() {
         logs.filter(|path| path.extension().is_some_and(|kind| kind == "log"))
             .max()
     };
-    // A log can move on to its next file at any time, above all when a new cluster begins to recycle the files of a slow disk.
+    // A log can move on to its next file at any time.
     let mut failing = BTreeMap::<String, (PathBuf, FailingCalls)>::new();
     until("all masters have restarted", DEADLINE, || {
         let has_restarted = |name: &String| cluster.node(name).process().log().contains("restarting the master");

@@ -9,18 +9,14 @@ use gabion_protocol::ids::MasterId;
 use gabion_protocol::messages::master::Program;
 use tokio::time::timeout;
 
-use crate::blocking::blocking;
 use crate::handle::RaftHandle;
 use crate::handle::membership::MembershipError;
 use crate::types::MasterNode;
-use gabion_state::read;
 
 /// Longest wait for one answer of a master that is to be added.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// Wait between two requests to a master that does not answer.
 const PAUSE: Duration = Duration::from_millis(200);
-/// How often a master checks whether the cluster's feature level has risen.
-const LEVEL_CHECK: Duration = Duration::from_secs(1);
 
 /// The feature level that another master's program knows.
 #[derive(Debug, Clone)]
@@ -32,24 +28,6 @@ pub struct PeerLevel {
 }
 
 impl RaftHandle {
-    /// Waits until no older release can use this master's directory any more. The log then recycles its files.
-    pub async fn recycle_log_after_upgrade(self) {
-        loop {
-            let view = self.stale_view().await;
-            let level = blocking(move || read::level(&view)).await;
-            if matches!(level, Ok(Ok(level)) if level >= gabion_protocol::hello::LEVEL_MIN) {
-                break;
-            }
-            tokio::time::sleep(LEVEL_CHECK).await;
-        }
-        let log = self.0.parts.lock().as_ref().map(|(_, parts)| parts.log.clone());
-        if let Some(log) = log
-            && let Ok(Err(error)) = blocking(move || log.database().enable_recycling()).await
-        {
-            tracing::warn!(%error, "cannot enable the recycling of the raft log; the next start will try again");
-        }
-    }
-
     /// Asks all other members, voters and learners, at the same time, and returns their feature levels by master id. A member
     /// that does not answer within `deadline` is reported with the level that it named last.
     pub async fn peer_levels(&self, deadline: Duration) -> BTreeMap<u64, PeerLevel> {

@@ -72,8 +72,8 @@ impl LogStore {
         space: Option<Arc<Space>>,
     ) -> Result<(Self, Writer), LogError> {
         let database = Database::open(path, options)?;
-        journal::import(&database.current().db, space.as_deref())?;
-        let tail = scan(&database.current().db, &[], verify_from, &mut |_| ())?;
+        journal::import(&database.db, database.stamp, space.as_deref())?;
+        let tail = scan(&database.db, &[], verify_from, &mut |_| ())?;
         let stats = Arc::new(WriterStats::default());
         let shared = Arc::new(Shared {
             database,

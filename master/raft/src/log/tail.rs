@@ -124,10 +124,9 @@ impl Shared {
     }
 
     fn read_verified(&self, start: u64, end: u64, bytes_max: usize) -> Result<Vec<Entry>, LogError> {
-        let hole = LogError::hole(self.database.path());
+        let hole = LogError::hole(self.database.db.path());
         let mut entries = Vec::new();
         let mut bytes = 0;
-        let current = self.database.current();
         // The RocksDB snapshot is taken under the lock: what the tail says is in the database stays readable for this call,
         // whatever the writer removes meanwhile.
         let (below, cached, mut chain) = {
@@ -138,7 +137,7 @@ impl Shared {
                 return Ok(entries);
             }
             let cache_start = tail.cache_start();
-            let below = (start < cache_start).then(|| (start, end.min(cache_start), current.db.snapshot()));
+            let below = (start < cache_start).then(|| (start, end.min(cache_start), self.database.db.snapshot()));
             let skip = usize::try_from(start.saturating_sub(cache_start)).unwrap_or(usize::MAX);
             let take = usize::try_from(end.saturating_sub(start.max(cache_start))).unwrap_or(usize::MAX);
             let mut cached = Vec::new();
@@ -150,7 +149,7 @@ impl Shared {
                 cached_bytes += item.bytes;
                 cached.push(item.clone());
             }
-            (below, cached, Chain::starting_at(self.database.path(), start, None))
+            (below, cached, Chain::starting_at(self.database.db.path(), start, None))
         };
         if let Some((from, to, snapshot)) = below {
             let mut options = ReadOptions::default();
@@ -159,7 +158,7 @@ impl Shared {
             options.set_iterate_upper_bound(keys::entry(to));
             let first = keys::entry(from);
             for row in snapshot.iterator_opt(IteratorMode::From(&first, rocksdb::Direction::Forward), options) {
-                let (key, value) = row.map_err(LogError::database(self.database.path()))?;
+                let (key, value) = row.map_err(LogError::database(self.database.db.path()))?;
                 bytes += value.len() + size_of::<Cached>();
                 entries.push(chain.next(&key, value.into())?.entry);
                 if bytes >= bytes_max {
@@ -186,11 +185,10 @@ impl Shared {
         let Some(value) = self.tail.lock().new_committed() else {
             return;
         };
-        let current = self.database.current();
-        let mut batch = new_batch(&current.db, current.stamp);
+        let mut batch = new_batch(&self.database.db, self.database.stamp);
         batch.put(keys::COMMITTED, value);
-        if let Err(error) = current.db.write(batch) {
-            tracing::warn!(%error, path = %self.database.path().display(), "cannot save the position of the last committed raft \
+        if let Err(error) = self.database.db.write(batch) {
+            tracing::warn!(%error, path = %self.database.db.path().display(), "cannot save the position of the last committed raft \
                  log entry");
         }
     }
@@ -275,10 +273,10 @@ impl Shared {
             }
         }
         let key = keys::entry(index);
-        let bytes = self.database.current().db.get(key);
-        let bytes = bytes.map_err(LogError::database(self.database.path()))?;
-        let bytes = bytes.ok_or_else(|| LogError::hole(self.database.path())(format!("entry {index} is missing")))?;
-        let stored = Chain::starting_at(self.database.path(), index, None).next(&key, bytes.into())?;
+        let bytes = self.database.db.get(key);
+        let bytes = bytes.map_err(LogError::database(self.database.db.path()))?;
+        let bytes = bytes.ok_or_else(|| LogError::hole(self.database.db.path())(format!("entry {index} is missing")))?;
+        let stored = Chain::starting_at(self.database.db.path(), index, None).next(&key, bytes.into())?;
         Ok((stored.entry.log_id, stored.crc))
     }
 }

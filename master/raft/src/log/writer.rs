@@ -95,12 +95,7 @@ pub(super) fn run(
         drop(stats.gate.blocking_lock());
         let since = Span(monotonic()).millis();
         stats.writing_since.store(since.max(1), Ordering::Relaxed);
-        if let Err(error) = database.reopen_if_wanted() {
-            tracing::error!(%error, "cannot reopen the raft log; aborting the process");
-            std::process::abort();
-        }
-        let current = database.current();
-        let (db, stamp) = (&current.db, current.stamp);
+        let (db, stamp) = (&database.db, database.stamp);
         let (mut batch, mut callbacks) = (new_batch(db, stamp), Vec::new());
         for operation in std::iter::once(first).chain(std::iter::from_fn(|| queue.try_recv().ok())) {
             operation.rows.iter().for_each(|(key, value)| batch.put(key, value));

@@ -38,6 +38,7 @@ use crate::leadership::timings::Timings;
 use crate::leadership::truce::Truce;
 use crate::log::chain::LogError;
 use crate::log::old_entries;
+use crate::log::wal::stamp::enable_recycling;
 use crate::log::retention::{self, Retention};
 use crate::log::store::{LogStore, Writer};
 use crate::machine::replay::replay_committed;
@@ -297,6 +298,7 @@ fn open(options: &RaftOptions) -> Result<Opened, StartError> {
     let covered = snapshot.min(states.current().applied()?.last).map_or(0, |id| id.index);
     let verify_from = covered.saturating_sub(options.tuning.keep_entries);
     let log_dir = directory.join(LOG_DIR);
+    enable_recycling(&log_dir)?;
     let (log, writer) = LogStore::open(&log_dir, &memory.log_options(), verify_from, cache, space.clone())?;
     log.database().warm_up(limits.write_buffer_bytes);
     directory.mark_complete()?;

@@ -1,5 +1,4 @@
 use std::os::unix::fs::MetadataExt as _;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use gabion_simulated_kernel::{self as kernel, disk};
@@ -172,72 +171,6 @@ async fn a_log_from_before_the_upgrade_is_still_read_strictly() {
     let copy = crashed(dir.path(), |bytes| assert!(!records::is_recyclable(bytes)));
     let (upgraded, _writer) = open_recycling(copy.path());
     assert_eq!((upgraded.vote(), upgraded.last()), (log.vote(), log.last()));
-}
-
-/// Returns a log that has just been told to recycle its files, and its entries. Some of those are in tables, and few are cached.
-async fn upgraded(dir: &Path, sync_ms: u64) -> (LogStore, Writer, Vec<Entry>) {
-    disk::set_sync_time(Duration::from_millis(sync_ms));
-    let (mut log, writer) = open_log(dir).unwrap();
-    log.database().warm_up(BUFFER_BYTES);
-    let entries = Vec::from_iter((0..fastrand::u64(20..60)).map(|index| entry(1, index, 20_000)));
-    for entry in &entries {
-        log.blocking_append([entry.clone()]).await.unwrap();
-    }
-    log.database().enable_recycling().unwrap();
-    (log, writer, entries)
-}
-
-#[kernel::test]
-async fn a_running_log_begins_to_recycle_if_that_is_worth_a_pause() {
-    for (sync_ms, recycles) in [(0, false), (10, true), (400, false)] {
-        let dir = TempDir::new().unwrap();
-        let (mut log, writer, _) = upgraded(dir.path(), sync_ms).await;
-        let mut lengths = Vec::new();
-        for term in 2..4 {
-            log.save_vote(&Vote::new(term, 1)).await.unwrap();
-            lengths.push(newest(dir.path()).1.metadata().unwrap().len());
-        }
-        assert_eq!(lengths[0] == lengths[1], recycles, "syncs of {sync_ms} ms");
-        drop(log);
-        writer.join();
-    }
-}
-
-#[kernel::test]
-async fn reopening_delays_no_reader_and_survives_a_power_cut_at_any_time() {
-    let top = TempDir::new().unwrap();
-    for round in 0.. {
-        assert!(round < 50, "commits pause for too many syncs");
-        let [dir, copy] = ["log", "copy"].map(|name| top.path().join(format!("{name}{round}")));
-        fs::create_dir(&dir).unwrap();
-        disk::mount(&dir, 1 << 30);
-        let (mut log, writer, mut entries) = upgraded(&dir, 10).await;
-        let last = entries.len() as u64;
-        entries.push(entry(1, last, 300));
-        log.append(entries.last().cloned(), IOFlushed::noop()).await.unwrap();
-        tokio::time::sleep(Duration::from_millis(10 * round + 5)).await;
-
-        let began = kernel::now();
-        assert!(log.reader().try_get_log_entries(..).await.unwrap() == entries);
-        assert!(kernel::now() - began < Duration::from_millis(5), "round {round}");
-        let is_durable = log.stats().durable_index.load(Ordering::Relaxed) == last;
-        disk::move_to_copy(&dir, &copy, true);
-        drop(log);
-        writer.join();
-
-        let (log, writer) = open_log(&copy).unwrap();
-        let found = log.reader().try_get_log_entries(..).await.unwrap();
-        assert!(
-            found == entries || !is_durable && found == entries[..last as usize],
-            "round {round}"
-        );
-        drop(log);
-        writer.join();
-        if is_durable {
-            assert!(round > 10, "the log was not reopened");
-            break;
-        }
-    }
 }
 
 #[kernel::test]

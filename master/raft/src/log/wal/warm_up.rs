@@ -18,20 +18,17 @@ use crate::log::keys;
 const FAST_SYNC: Duration = Duration::from_micros(2500);
 const PIECE_BYTES: usize = 256 << 10;
 
-/// Returns whether the disk of `db` has plenty of space for write buffers of `buffer_bytes`, and syncs slowly but within `sync_max`.
-pub(crate) fn is_worthwhile(db: &DB, stamp: Option<Stamp>, buffer_bytes: usize, sync_max: Duration) -> bool {
-    let mut fastest = Duration::MAX;
+/// Returns whether the disk of `db` has plenty of space for write buffers of `buffer_bytes`, and syncs slowly.
+pub(crate) fn is_worthwhile(db: &DB, stamp: Option<Stamp>, buffer_bytes: usize) -> bool {
     for _ in 0..3 {
         let began = Instant::now();
         // RocksDB reports the same error to the next commit, which handles it.
         let has_failed = write_synced(db, &new_batch(db, stamp), None).is_err();
-        fastest = fastest.min(began.elapsed());
-        let is_far_too_slow = fastest / 3 > sync_max;
-        if has_failed || fastest < FAST_SYNC || is_far_too_slow {
+        if has_failed || began.elapsed() < FAST_SYNC {
             return false;
         }
     }
-    fastest <= sync_max && check_space(db.path(), buffer_bytes as u64).is_ok()
+    check_space(db.path(), buffer_bytes as u64).is_ok()
 }
 
 /// Warms up `db`, whose write buffers have `buffer_bytes`.

@@ -129,7 +129,7 @@ pub(super) async fn new_masters_on_hard_disks_recycle_their_logs_without_a_resta
         mkdir(&format!("/{}", next_number())).await;
         longest = longest.max(kernel::now() - sent);
     }
-    tracing::info!(?longest, "the logs should have been reopened");
+    tracing::info!(?longest, "the changes have ended");
     assert!(longest < Duration::from_secs(2), "a change took {longest:?}");
     let before = log_bytes();
     mkdir("/last").await;

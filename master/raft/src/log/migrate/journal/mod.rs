@@ -1,7 +1,7 @@
 //! Reads the journal that release 0.2.0 kept in front of the log's database **[format]**. No later release writes one.
 //!
 //! If the database has the key [`keys::JOURNAL`], the log consists of the database and the records after the number in that key. Without
-//! the key, the file is ignored. Release 0.2.0 then creates a new file, so a master can be rolled back after the [`import`].
+//! the key, the file is ignored.
 //!
 //! The file is a ring of [`SLOTS`] slots. Record number `n` fills slot `n % SLOTS`, which consists of eight sectors:
 //!
@@ -19,10 +19,11 @@ mod tests;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use rocksdb::{DB, WriteBatch};
+use rocksdb::DB;
 
 use crate::log::chain::LogError;
 use crate::log::keys::{self, Row};
+use crate::log::wal::stamp::{Stamp, new_batch};
 use crate::log::wal::write_synced;
 use crate::space::Space;
 
@@ -67,9 +68,9 @@ impl Journal {
 ///
 /// # Errors
 /// As [`Journal::rows_after`], or if the database cannot be written.
-pub(in crate::log) fn import(db: &DB, space: Option<&Space>) -> Result<(), LogError> {
+pub(in crate::log) fn import(db: &DB, stamp: Option<Stamp>, space: Option<&Space>) -> Result<(), LogError> {
     if let Some(rows) = Journal::read(db.path()).rows_after(db)? {
-        let mut batch = WriteBatch::default();
+        let mut batch = new_batch(db, stamp);
         rows.iter().for_each(|(key, value)| batch.put(key, value));
         batch.delete(keys::JOURNAL);
         write_synced(db, &batch, space).map_err(LogError::database(db.path()))?;

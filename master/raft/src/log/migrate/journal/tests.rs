@@ -174,7 +174,7 @@ async fn a_crash_during_the_import_loses_nothing() {
     let db = DB::open(&options, dir.path()).unwrap();
     let syncs = || options.get_ticker_count(rocksdb::statistics::Ticker::WalFileSynced);
     let before = syncs();
-    import(&db, None).unwrap();
+    import(&db, None, None).unwrap();
     assert_eq!(syncs(), before + 1);
     for quarters in 0..=4 {
         let copy = TempDir::new().unwrap();
