@@ -7,8 +7,8 @@ use rocksdb::{DB, IteratorMode, ReadOptions};
 
 use crate::log::chain::{Chain, LogError};
 use crate::log::codec;
-use crate::log::migrate::journal::Journal;
 use crate::log::keys::{self, Row};
+use crate::log::migrate::journal::Journal;
 use crate::log::tail::Tail;
 use crate::log::wal;
 use crate::types::Entry;

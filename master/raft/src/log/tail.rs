@@ -275,7 +275,8 @@ impl Shared {
         let key = keys::entry(index);
         let bytes = self.database.db.get(key);
         let bytes = bytes.map_err(LogError::database(self.database.db.path()))?;
-        let bytes = bytes.ok_or_else(|| LogError::hole(self.database.db.path())(format!("entry {index} is missing")))?;
+        let bytes =
+            bytes.ok_or_else(|| LogError::hole(self.database.db.path())(format!("entry {index} is missing")))?;
         let stored = Chain::starting_at(self.database.db.path(), index, None).next(&key, bytes.into())?;
         Ok((stored.entry.log_id, stored.crc))
     }

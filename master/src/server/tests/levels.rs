@@ -8,7 +8,7 @@ use gabion_protocol::messages::master::*;
 
 use super::cluster::wait_for_leader;
 use super::fake::*;
-use crate::server::{start};
+use crate::server::start;
 use gabion_raft::store::memory::{Memory, MemoryLimits};
 use gabion_raft::store::states::States;
 use gabion_state::key::{Key, Level, LevelKey, TrashTermsKey, Value as _};

@@ -1,7 +1,7 @@
 //! POSIX ACLs behave as on a local disk, and survive every way in which a file is copied or brought back.
 
 use gabion_tests::mount::Mount;
-use gabion_tests::{scaled};
+use gabion_tests::scaled;
 
 use super::{FOLDER, has_servers, on_machine, small_cluster};
 

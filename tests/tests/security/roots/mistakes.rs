@@ -1,10 +1,10 @@
 //! A step that is left out or done wrong is reported, and locks nobody out.
 
-use gabion_tests::{Cluster};
+use gabion_tests::Cluster;
 
 use super::{
-    CONFLICT, NEW, OLD, configure, create_next_root, give_new_key, give_roots, master_tool, status,
-    try_to_retire, };
+    CONFLICT, NEW, OLD, configure, create_next_root, give_new_key, give_roots, master_tool, status, try_to_retire,
+};
 use crate::security::{DENIED, User, operate};
 
 #[test]

@@ -14,7 +14,7 @@ Servers running the old and new releases are compatible, so you can upgrade them
 During the upgrade the cluster keeps its feature level, and you can roll any server back. When all
 masters and chunkservers run the new release, raise the level with `gabion admin upgrade finish`.
 
-A new cluster raises its level automatically, up to the limit in the `cluster.level` setting.
+A new cluster begins at the highest level.
 
 Examples:
   # Check how far an upgrade has progressed

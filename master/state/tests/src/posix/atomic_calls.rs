@@ -1,9 +1,7 @@
 //! Changes whose effect depends on the state that the masters find.
 
 use gabion_protocol::limits::KEEP_OPEN_MS;
-use gabion_protocol::messages::master::{
-    Allocation, AttributeChange, Change, CommandFields, FileChange, TrashRef,
-};
+use gabion_protocol::messages::master::{Allocation, AttributeChange, Change, CommandFields, FileChange, TrashRef};
 
 use super::*;
 
