@@ -4,7 +4,7 @@
 //! reached only while an old log is replayed. No table of commands is needed, because no leader has ever logged a command above the
 //! level of its cluster.
 
-use crate::lookup;
+use crate::key::{self, LevelKey};
 use crate::rows::{Rows, RowsError};
 use crate::tx::Tx;
 
@@ -94,5 +94,5 @@ impl Tx<'_> {
 
 /// As [`Tx::predates`], for code that commands share with queries.
 pub(crate) fn predates(rows: &dyn Rows, rule: Added) -> Result<bool, RowsError> {
-    Ok(lookup::level(rows)? < rule.level())
+    Ok(key::get(rows, &LevelKey)?.is_none_or(|stored| stored.level < rule.level()))
 }

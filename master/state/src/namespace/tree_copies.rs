@@ -30,10 +30,11 @@ use crate::key::{
     self, Attributes, AttributesKey, Body, Content, Dentry, DentryKey, Extent, ExtentKey, Frame, HistoryKey, Inode,
     InodeKey, Key, Parent, PartFile, Revision, SnapshotRef, Total, TotalKey, TreeCopy, TreeCopyKey,
 };
+use crate::migrate::levels::Added;
 use crate::replication::chunks;
 use crate::rows::RowsError;
 use crate::tx::{ApplyError, Tx};
-use crate::versions::{self, Slot, index};
+use crate::versions::{Slot, index};
 use crate::{history, lookup};
 
 /// Directories that one page of entries may add to those still to be copied. It bounds the row that holds these.
@@ -107,7 +108,7 @@ fn begin(
     let upload = uploads::begin(tx, session, to, options, content);
     let copy = tx.next_ino()?;
     let (mut length, mut entries) = (total.bytes, total.files.saturating_add(total.directories));
-    if versions::is_ordinary(tx) {
+    if !tx.predates(Added::OrdinaryVersions) {
         // For a snapshot, the present archives are only an estimate. The last step checks the real size.
         for (_, archive) in index::archives_within(tx.rows(), original.ino)? {
             length = length.saturating_sub(archive.bytes);
@@ -244,7 +245,7 @@ fn go_on_with_directory(tx: &mut Tx<'_>, row: &mut TreeCopy, left: &mut Left, wa
         }
         left.entries = left.entries.saturating_sub(1);
         if name == VERSIONS_DIRECTORY
-            && versions::is_ordinary(tx)
+            && !tx.predates(Added::OrdinaryVersions)
             && Place::read(tx.rows(), frame.source, at)?.inode.hides(&name)
         {
             let archive = history::require(tx.rows(), &TotalKey(dentry.ino), at)?;

@@ -228,7 +228,7 @@ fn a_removal_goes_on_in_bounded_steps_over_copies_drops_and_copies_under_way() {
     let mut more = true;
     for _ in 0..3 {
         let mut batch = Batch::new(&machine.rows);
-        let mut tx = Tx::new(gabion_state::load_context(&batch, at).unwrap().unwrap(), &batch);
+        let mut tx = Tx::new(load_context(&batch, at).unwrap().unwrap(), &batch);
         more = conditions::advance_removals(&mut tx, 2).unwrap();
         let changes = tx.into_changes();
         batch.absorb(changes);

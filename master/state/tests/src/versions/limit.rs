@@ -140,7 +140,7 @@ fn a_mirror_cannot_import_a_longer_retention() {
             term: 1,
             leader: MasterId(1),
         };
-        let context = gabion_state::load_context(&world.machine.rows, at).unwrap().unwrap();
+        let context = load_context(&world.machine.rows, at).unwrap().unwrap();
         let mut tx = Tx::new(context, &world.machine.rows);
         gabion_state::versions::import(&mut tx, world.ino("/v/f"), Some(state), world.wall_ms).unwrap();
         let changes = tx.into_changes();
