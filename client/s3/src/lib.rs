@@ -24,7 +24,7 @@
 //! * The masters check the condition of a write in the step that makes it.
 //! * No copy, restore, rename or link gives back access that was withdrawn through a gateway.
 //! * A request is refused if the settings of its bucket cannot be read.
-//! * From feature level 4 on, an object is changed only in the directory whose settings have allowed it.
+//! * An object is changed only in the directory whose settings have allowed it.
 //! * Only CreateBucket creates a bucket.
 //! * A change that was admitted runs to its end, even if its client disconnects.
 //! * No symlink below the root is followed, so a key never leads out of its bucket.

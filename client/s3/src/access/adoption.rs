@@ -1,5 +1,5 @@
-//! Writes [`crate::access::records`] for the access keys and the settings of buckets that were stored without one: below feature level 4, or
-//! by a gateway of an earlier release.
+//! Writes [`crate::access::records`] for the access keys and the settings of buckets that a release before 0.3.0
+//! stored without one.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::access::records;
 use crate::settings::{NewestKeys, Settings, Stored};
 use crate::store::{self, Store};
 
-/// How often a gateway checks whether the feature level has been raised.
+/// The time between two attempts.
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Writes the missing records. If that is not possible yet, a background task keeps trying.
@@ -39,12 +39,9 @@ async fn attempt(store: &Store, keys: &KeyStore) -> bool {
     })
 }
 
-/// Returns whether the work is complete. It is not if the feature level is too low, or if a bucket was changed concurrently.
+/// Returns whether the work is complete. It is not if a bucket was changed concurrently.
 async fn adopt(store: &Store, keys: &KeyStore) -> Result<bool, Error> {
     let names = store.client().at(Ino::ROOT).no_symlinks();
-    if !store::can_record(store.client(), &store.root).await? {
-        return Ok(false);
-    }
     let mut is_complete = stamp_root(store).await?;
     // Reading the keys records them.
     let keys = keys.all().await?;

@@ -2,7 +2,7 @@
 //!
 //! Access keys, ACLs and the settings of a bucket are ordinary extended attributes, which gateways of every release read. Programs
 //! that copy or restore files carry such attributes along, and would thereby bring back access that has since been withdrawn. So
-//! from feature level 4 on, a gateway also stores each value in a hidden attribute, which the masters neither list nor copy.
+//! a gateway also stores each value in a hidden attribute, which the masters neither list nor copy.
 //!
 //! An ordinary marker says that a record was written. A copy gets the marker without the record, which distinguishes it from a file
 //! that an earlier release has written.
@@ -91,7 +91,7 @@ impl Stamps {
         }
     }
 
-    /// Returns the revision since which `file` has been at its path; 0 below feature level 4. It must have been read with [`filter`].
+    /// Returns the revision since which `file` has been at its path. It must have been read with [`filter`].
     pub(crate) fn arrival(&self, file: &Metadata) -> u64 {
         file.path_revisions
             .iter()

@@ -283,8 +283,8 @@ pub(super) async fn copy(
 /// Returns the changes that give `object` this `acl`, if its bucket exists.
 fn publication(import: &Import, object: &Object, acl: Acl) -> Option<Vec<AttributeChange>> {
     Some(match acl {
-        Acl::Private => acl::withdrawal(true),
-        Acl::PublicRead => Place::new(import.directory?, &object.key).publish(true),
+        Acl::Private => acl::withdrawal(),
+        Acl::PublicRead => Place::new(import.directory?, &object.key).publish(),
     })
 }
 

@@ -102,7 +102,7 @@ pub(crate) fn replacing(file: &Metadata, new: Vec<AttributeChange>) -> Vec<Attri
         .filter(|(name, _)| name.starts_with("s3."));
     let mut changes = Vec::from_iter(old.map(|(name, _)| AttributeChange::Remove { name: name.clone() }));
     if Acl::claimed_by(file) == Acl::PublicRead {
-        changes.extend(acl::withdrawal(file.has_revision()));
+        changes.extend(acl::withdrawal());
     }
     changes.extend(new);
     changes

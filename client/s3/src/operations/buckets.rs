@@ -55,17 +55,10 @@ pub(crate) async fn create_directory(
     versioning: Vec<AttributeChange>,
 ) -> S3Result {
     let has_settings = !settings.is_empty() || !versioning.is_empty();
-    let (root, _) = bucket.path.parent_and_name().expect("a bucket is in a directory");
-    let can_record = store::can_record(&bucket.client, &root).await.map_err(from_cluster)?;
     let mut changes = vec![attributes::set(CREATED, wall_ms().to_string())];
-    if can_record {
-        changes.extend([Kind::Policy.stamp(), attributes::set(DEFAULT_OWNERSHIP, "")]);
-    }
+    changes.extend([Kind::Policy.stamp(), attributes::set(DEFAULT_OWNERSHIP, "")]);
     for (kind, document) in &settings {
-        changes.extend(kind.changes(&bucket.name, Some(document), can_record));
-    }
-    if !versioning.is_empty() {
-        versioning::check_level(can_record)?;
+        changes.extend(kind.changes(&bucket.name, Some(document)));
     }
     changes.extend(versioning);
     let change = store::change(None, changes);

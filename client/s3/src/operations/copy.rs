@@ -258,7 +258,7 @@ async fn copy_to_itself(
     if ![None, Some(Precondition::Exists), unchanged].contains(&destination.precondition) {
         return Err(precondition_failed());
     }
-    // Such a copy is the usual way to keep an object from expiring. Below feature level 4 it needs a new version then, or a gateway that
+    // Such a copy is the usual way to keep an object from expiring. It then needs a new version, or a gateway that
     // has just found the object expired would still remove it.
     let needs_version = request.rights().settings.lifecycle.expires_objects();
     let copied = if needs_version || object_changes::has_other_names(&current) {

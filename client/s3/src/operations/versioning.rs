@@ -114,21 +114,9 @@ pub(crate) fn initial(request: &Verified) -> S3Result<Vec<AttributeChange>> {
     ])
 }
 
-/// Fails unless the cluster has feature level 4, from which on it `can_record`.
-pub(crate) fn check_level(can_record: bool) -> S3Result {
-    match can_record {
-        true => Ok(()),
-        false => Err(s3_error!(
-            NotImplemented,
-            "Versioning needs feature level 4. Run `gabion admin upgrade finish` first."
-        )),
-    }
-}
-
 /// Applies `change` to the request's bucket, and waits until all gateways know of it.
 async fn configure(request: &Verified, change: VersionChange) -> S3Result<HttpResponse> {
     let (bucket, stored) = (request.locate_bucket()?, configuration::read(request).await?);
-    check_level(stored.can_record())?;
     let suspends = matches!(change, VersionChange::Suspend);
     let change = store::change(Some(Precondition::Inode(stored.directory())), vec![change.into()]);
     let updated = bucket.names().update(&bucket.path, change).await;

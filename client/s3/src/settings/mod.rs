@@ -49,8 +49,6 @@ pub(crate) struct Settings {
     pub(crate) directory: Option<Ino>,
     /// The revision since which that directory has had its name.
     pub(crate) arrival: u64,
-    /// Whether the cluster had feature level 4 or higher then.
-    pub(crate) can_record: bool,
     pub(crate) policy: Option<Policy>,
     pub(crate) cors: Cors,
     pub(crate) lifecycle: Lifecycle,
@@ -106,7 +104,6 @@ impl Settings {
             directory: Some(stored.directory()),
             arrival: stored.arrival,
             versioning: stored.versioning(),
-            can_record: stored.can_record(),
             is_suspended: stored.is_suspended,
             newest_key: stored.number(NEWEST_KEY),
             newest_guest: stored.number(NEWEST_GUEST),

@@ -131,13 +131,13 @@ impl Kind {
     }
 
     /// Returns the changes that give `bucket` this setting, or remove it if there is no `document`.
-    pub(crate) fn changes(self, bucket: &str, document: Option<&str>, can_record: bool) -> Vec<AttributeChange> {
+    pub(crate) fn changes(self, bucket: &str, document: Option<&str>) -> Vec<AttributeChange> {
         let value = document.map(|document| format!("{bucket}\n{document}"));
         let mut changes = match &value {
             Some(value) => vec![attributes::set(self.attribute(), value.as_str())],
             None => attributes::unset(self.attribute()).into(),
         };
-        if can_record && self.decides_access() {
+        if self.decides_access() {
             changes.extend(records::write(self.attribute(), value.unwrap_or_default()));
             changes.extend((!self.only_restricts()).then(|| self.stamp()));
         }
@@ -218,12 +218,11 @@ impl Stored {
     }
 
     fn changes(&self, kind: Kind, document: Option<&str>, newest: NewestKeys) -> Vec<AttributeChange> {
-        let can_record = self.can_record();
-        let mut changes = kind.changes(self.bucket(), document, can_record);
+        let mut changes = kind.changes(self.bucket(), document);
         if kind == Kind::Ownership {
             changes.extend(attributes::unset(DEFAULT_OWNERSHIP));
         }
-        if can_record && kind == Kind::Policy {
+        if kind == Kind::Policy {
             changes.extend(newest.record());
             changes.extend(attributes::unset(&records::hidden(NEW_OWNER)));
         }
@@ -254,11 +253,6 @@ impl Stored {
 
     fn if_unchanged(&self, changes: Vec<AttributeChange>) -> ChangeOptions {
         store::change(Some(Precondition::Inode(self.directory())), changes).if_unchanged(&self.directory)
-    }
-
-    /// Returns whether the cluster can store [`records`].
-    pub(crate) fn can_record(&self) -> bool {
-        self.directory.has_revision()
     }
 
     /// See [`DEFAULT_OWNERSHIP`].
@@ -325,9 +319,9 @@ mod tests {
         let names = ["acl", "cors", "lifecycle", "block", "ownership", "policy", "tags"];
         for (kind, name) in Kind::ALL.into_iter().zip(names) {
             let golden = attributes::set(format!("s3-bucket.{name}"), &b"photos\ndocument"[..]);
-            assert_eq!(kind.changes("photos", Some("document"), false), [golden]);
+            assert_eq!(kind.changes("photos", Some("document"))[0], golden);
         }
-        let recorded = Kind::Policy.changes("photos", Some("document"), true);
+        let recorded = Kind::Policy.changes("photos", Some("document"));
         assert_eq!(recorded[1..3], records::write("s3-bucket.policy", "photos\ndocument"));
         assert_eq!(recorded[3..], [records::stamp("s3-bucket.policy")]);
         assert_eq!(

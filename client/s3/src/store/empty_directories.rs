@@ -79,10 +79,8 @@ pub(crate) async fn remove(
                 path.as_str()
             )));
         }
-        let in_top = found
-            .has_revision()
-            .then_some(AttributeChange::RequireAncestor { depth, directory });
-        let change = bucket.change(Some(Precondition::Inode(*ino)), Vec::from_iter(in_top));
+        let in_top = AttributeChange::RequireAncestor { depth, directory };
+        let change = bucket.change(Some(Precondition::Inode(*ino)), vec![in_top]);
         match store::optional(names.delete(path, change.if_unchanged(&found)).await) {
             Err(error) if error.code() == ErrorCode::NotEmpty => {
                 return Ok(Some(format!(

@@ -186,15 +186,14 @@ impl Bucket {
             .is_none_or(|settings| settings.directory == Some(directory))
     }
 
-    /// As [`change`], for a path in this bucket. From feature level 4 on, the change fails with `NotFound` if another directory has
+    /// As [`change`], for a path in this bucket. The change fails with `NotFound` if another directory has
     /// taken the bucket's name.
     pub(crate) fn change(
         &self,
         precondition: Option<Precondition>,
         mut changes: Vec<AttributeChange>,
     ) -> ChangeOptions {
-        let settings = self.allowed_by.as_ref().filter(|settings| settings.can_record);
-        if let Some(directory) = settings.and_then(|settings| settings.directory) {
+        if let Some(directory) = self.allowed_by.as_ref().and_then(|settings| settings.directory) {
             let depth = self.path.names().count() as u32;
             changes.push(AttributeChange::RequireAncestor { depth, directory });
         }
@@ -252,8 +251,7 @@ impl Bucket {
         Err(errors::contended())
     }
 
-    /// Deletes `path` and its contents permanently, if it exists. Fails if the masters cannot be reached, or refuse it. The path must
-    /// come from a lookup or a listing, because the masters refuse symlinks in it only from feature level 4 on.
+    /// Deletes `path` and its contents permanently, if it exists. Fails if the masters cannot be reached, or refuse it.
     pub(crate) async fn delete_tree(&self, path: &FsPath) -> S3Result {
         optional(self.without_symlinks.discard_all(path).await).map_err(from_cluster)?;
         Ok(())
@@ -415,15 +413,6 @@ impl Object {
 /// Returns the filter for the attributes `names`, the revision and the age.
 pub(crate) fn with_age<'a>(names: impl IntoIterator<Item = &'a str>) -> AttributeFilter {
     AttributeFilter::computed(&[Computed::Revision, Computed::Age], names)
-}
-
-/// Returns whether the cluster can store [`records`]. It asks about `directory`, which must exist.
-pub(crate) async fn can_record(client: &Client, directory: &FsPath) -> Result<bool, Error> {
-    let found = client
-        .at(Ino::ROOT)
-        .stat(directory, AttributeFilter::with_revision([""; 0]))
-        .await?;
-    Ok(found.has_revision())
 }
 
 /// Returns the path of `name` in `directory`. Fails with `InvalidArgument` if that is too long.

@@ -15,20 +15,17 @@ use crate::objects::versions;
 use crate::settings::Stored;
 use crate::store::{self, ATTEMPTS_MAX, Object};
 
-/// Returns the place for which a public ACL of `object` is valid, and whether the cluster can record it.
-async fn place(object: &Object) -> S3Result<(Place, bool)> {
+/// Returns the place for which a public ACL of `object` is valid.
+async fn place(object: &Object) -> S3Result<Place> {
     let stored = Stored::read(&object.bucket).await?;
-    Ok((Place::new(stored.directory(), &object.key), stored.can_record()))
+    Ok(Place::new(stored.directory(), &object.key))
 }
 
 /// Returns the attributes that give a new `object` this `acl`.
 pub(crate) async fn initial_acl(object: &Object, acl: Acl) -> S3Result<Vec<AttributeChange>> {
     match acl {
         Acl::Private => Ok(Vec::new()),
-        Acl::PublicRead => {
-            let (place, can_record) = place(object).await?;
-            Ok(place.publish(can_record))
-        }
+        Acl::PublicRead => Ok(place(object).await?.publish()),
     }
 }
 
@@ -40,10 +37,10 @@ pub(crate) async fn set_acl(object: &Object, acl: Acl) -> S3Result<Metadata> {
             "An old version cannot have a public ACL. Use a bucket policy."
         ));
     }
-    let (place, can_record) = place(object).await?;
+    let place = place(object).await?;
     let changes = match acl {
-        Acl::Private => acl::withdrawal(can_record),
-        Acl::PublicRead => place.publish(can_record),
+        Acl::Private => acl::withdrawal(),
+        Acl::PublicRead => place.publish(),
     };
     update(object, changes).await
 }
@@ -84,7 +81,7 @@ async fn separate(
 ) -> Result<Metadata, Error> {
     let mut all = inherited(found);
     if place.acl_of(found, &object.bucket.stamps) == Acl::PublicRead {
-        all.extend(place.publish(found.has_revision()));
+        all.extend(place.publish());
     }
     all.extend_from_slice(changes);
     replace_by_copy(object, found, all, found.entry.modified_ms).await

@@ -421,9 +421,6 @@ async fn remove_idle(store: &Store, keep: Duration) -> S3Result {
 /// condition, so a conditional rename ends the upload first.
 async fn remove_if_unchanged(bucket: &Bucket, upload: &Metadata) -> S3Result<bool> {
     let path = store::child(&bucket.uploads, &upload.entry.name)?;
-    if !upload.has_revision() {
-        return bucket.delete_tree(&path).await.map(|()| true);
-    }
     let staged = bucket.new_staging_path().await.map_err(from_cluster)?;
     let rename = EditAction::Rename {
         from_base: Ino::ROOT,

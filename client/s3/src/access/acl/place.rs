@@ -30,22 +30,18 @@ impl Place {
     }
 
     /// Returns the changes that make the object at this place public.
-    pub(crate) fn publish(&self, can_record: bool) -> Vec<AttributeChange> {
+    pub(crate) fn publish(&self) -> Vec<AttributeChange> {
         let mut changes = vec![attributes::set(ATTRIBUTE, PUBLIC_READ)];
-        if can_record {
-            changes.extend(records::write(ATTRIBUTE, self.0.as_str()));
-            changes.push(records::stamp(ATTRIBUTE));
-        }
+        changes.extend(records::write(ATTRIBUTE, self.0.as_str()));
+        changes.push(records::stamp(ATTRIBUTE));
         changes
     }
 }
 
 /// Returns the changes that make an existing object private.
-pub(crate) fn withdrawal(can_record: bool) -> Vec<AttributeChange> {
+pub(crate) fn withdrawal() -> Vec<AttributeChange> {
     let mut changes = Vec::from(attributes::unset(ATTRIBUTE));
-    if can_record {
-        changes.extend(records::write(ATTRIBUTE, ""));
-    }
+    changes.extend(records::write(ATTRIBUTE, ""));
     changes
 }
 
@@ -55,7 +51,7 @@ mod tests {
 
     #[test]
     fn the_stored_form_stays_the_same() {
-        let changes = Place::new(Ino(7), "a/b").publish(true);
+        let changes = Place::new(Ino(7), "a/b").publish();
         assert_eq!(changes[0], attributes::set("s3.acl", "public-read"));
         assert_eq!(changes[1..3], records::write("s3.acl", "7/a/b"));
         assert_eq!(changes[3..], [records::stamp("s3.acl")]);

@@ -20,7 +20,7 @@ use gabion_client::{
 };
 use gabion_protocol::access::S3_SECRET_ATTRIBUTE;
 use gabion_protocol::access::s3::KEYS_DIRECTORY;
-use gabion_protocol::messages::master::{Computed, EditAction};
+use gabion_protocol::messages::master::EditAction;
 
 use super::AccessKey;
 use crate::access::records::{self, Stamps};
@@ -68,29 +68,22 @@ impl KeyStore {
         if self.read_directory().await?.is_some() {
             return Ok(());
         }
-        let filter = AttributeFilter::computed::<&str>(&[Computed::Posix, Computed::Revision], []);
-        let root = self.names().stat(&self.root, filter).await?;
-        let added = if root.posix.is_some() {
-            // The directory and its first key appear together, so only one of several gateways creates a key.
-            let (parents, mode) = (false, DirOptions::default().mode_number());
-            let create = EditAction::CreateFile {
-                options: CreateOptions::default().mode(MODE).into(),
-                chunk: None,
-            };
-            let (path, changes) = (self.directory.join(&first.name)?, changes(first, root.has_revision()));
-            let edits = [
-                (
-                    &self.directory,
-                    EditAction::Mkdir { parents, mode },
-                    ChangeOptions::default(),
-                ),
-                (&path, create, store::change(None, changes)),
-            ];
-            objects::edit_together(&self.client, edits).await
-        } else {
-            self.add(first).await
+        // The directory and its first key appear together, so only one of several gateways creates a key.
+        let (parents, mode) = (false, DirOptions::default().mode_number());
+        let create = EditAction::CreateFile {
+            options: CreateOptions::default().mode(MODE).into(),
+            chunk: None,
         };
-        match added {
+        let (path, changes) = (self.directory.join(&first.name)?, changes(first));
+        let edits = [
+            (
+                &self.directory,
+                EditAction::Mkdir { parents, mode },
+                ChangeOptions::default(),
+            ),
+            (&path, create, store::change(None, changes)),
+        ];
+        match objects::edit_together(&self.client, edits).await {
             Err(error) if error.is_already_exists() => Ok(()),
             added => added,
         }
@@ -131,7 +124,7 @@ impl KeyStore {
                         .ok_or_else(|| taken(&key.name));
                 }
             };
-            let change = store::change(Some(precondition), changes(key, directory.has_revision()));
+            let change = store::change(Some(precondition), changes(key));
             match names
                 .create_empty(&path, CreateOptions::default().replace(true).mode(MODE), change)
                 .await
@@ -149,14 +142,14 @@ impl KeyStore {
         let found = store::optional(self.names().stat(&path, filter()).await)?;
         let is_current =
             |(file, directory): &(Metadata, Metadata)| parse(file, directory, &self.stamps).as_ref() == Some(key);
-        let Some((file, directory)) = found.zip(self.read_directory().await?).filter(is_current) else {
+        let Some((file, _)) = found.zip(self.read_directory().await?).filter(is_current) else {
             let message = format!(
                 "the access key {} has just changed, or belongs to the other site of a mirror",
                 key.name
             );
             return Err(WireError::new(ErrorCode::Conflict, message).into());
         };
-        let change = store::change(None, changes(changed, directory.has_revision())).if_unchanged(&file);
+        let change = store::change(None, changes(changed)).if_unchanged(&file);
         self.names().update(&path, change).await.map(drop)
     }
 
@@ -206,12 +199,12 @@ impl KeyStore {
         let Some(directory) = self.read_directory().await? else {
             return Ok(listing);
         };
-        let mut is_complete = directory.has_revision();
+        let mut is_complete = true;
         let mut files = pin!(store::entries(&self.client, &self.directory, filter()));
         while let Some(file) = files.try_next().await? {
             let name = &file.entry.name;
             let is_unrecorded = records::find(&file, S3_SECRET_ATTRIBUTE).is_none();
-            if file.has_revision() && is_unrecorded && file.attribute(S3_SECRET_ATTRIBUTE).is_some() {
+            if is_unrecorded && file.attribute(S3_SECRET_ATTRIBUTE).is_some() {
                 let value = text(&file, &directory, &self.stamps).map(|text| record(name, text));
                 let changes = recording(value.unwrap_or_default());
                 is_complete &= self.try_update(&self.directory.join(name)?, &file, changes).await;
@@ -267,12 +260,9 @@ fn filter() -> AttributeFilter {
 }
 
 /// Returns the attributes of the file for `key`.
-fn changes(key: &AccessKey, can_record: bool) -> Vec<AttributeChange> {
+fn changes(key: &AccessKey) -> Vec<AttributeChange> {
     let text = serde_json::to_vec(key).expect("a key has only texts and flags");
-    let mut changes = Vec::new();
-    if can_record {
-        changes.extend(recording(record(&key.name, &text)));
-    }
+    let mut changes = recording(record(&key.name, &text));
     changes.push(attributes::set(S3_SECRET_ATTRIBUTE, text));
     changes
 }
@@ -325,7 +315,7 @@ mod tests {
     #[test]
     fn the_stored_form_stays_the_same() {
         let text = r#"{"secret":"s","bucket":null,"read_only":false}"#;
-        let changes = changes(&AccessKey::new("ann", Some("s".to_owned())).unwrap(), true);
+        let changes = changes(&AccessKey::new("ann", Some("s".to_owned())).unwrap());
         assert_eq!(changes[..2], records::write("s3.access-key", format!("ann\n{text}")));
         assert_eq!(
             changes[2..],

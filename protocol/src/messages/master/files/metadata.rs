@@ -116,12 +116,6 @@ impl Metadata {
             VersionState::File(_) => None,
         }
     }
-
-    /// Returns whether the entry was read with its [`Self::revision`].
-    #[must_use]
-    pub fn has_revision(&self) -> bool {
-        self.revision.is_some()
-    }
 }
 
 /// How long an entry has had its path and its content. It is measured in state time, so no client and no wrong clock can increase it.
