@@ -4,7 +4,7 @@ use std::io::{IsTerminal as _, Write as _};
 use std::sync::Arc;
 
 use gabion_client::terminal::Failure;
-use gabion_client::{Client, ErrorCode, FsPath, Right, Rights, Role};
+use gabion_client::{ErrorCode, FsPath, Right, Rights, Role};
 use gabion_http::{Acceptor, CertificateFiles};
 use gabion_protocol::output::{data, note};
 use gabion_protocol::{process, service};

@@ -1,7 +1,7 @@
 //! Frozen bytes of every variant of every message family. A failure here is a new protocol version, not a re-bless:
 //! neighbours one version apart must understand each other.
 
-use crate::error::WireError;
+use crate::error::{ErrorCode, WireError};
 use crate::ids::*;
 use crate::keys::{Identity, Key, Role, Ticket, hex};
 use crate::messages::{Answer, data, decode, encode, master};

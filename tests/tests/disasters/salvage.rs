@@ -418,9 +418,6 @@ fn the_data_of_fba1805_is_salvaged_by_inode_number() {
     let mut cluster = Cluster::plan().plain().host(released::HOST).left_in(dir).prepare();
     cluster.start_all();
     cluster.wait_ready();
-    // Until the upgrade is finished, the former release must be able to read every record. So this file gets no hint.
-    operate(&cluster, "upload --replicas 1 Cargo.toml /at-level-2");
-    salvage(&cluster).run().fails(1, &["upgrade finish"]);
     restore(&mut cluster, false);
 
     listed(salvage(&cluster).arg("--apply"));

@@ -1,12 +1,9 @@
 //! Every kind of client reads encoded files, whether all their shards are there or not.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-
 use gabion_protocol::tls::TlsMode;
 use gabion_tests::cluster::Access;
 use gabion_tests::mount::{self, Mount};
 use gabion_tests::s3::Gateway;
-use gabion_tests::scaled;
 
 use super::*;
 

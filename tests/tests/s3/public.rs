@@ -1,11 +1,9 @@
 //! Nothing is anonymous unless both the operator and the bucket allow it.
 
 use gabion_tests::s3::{Gateway, Request};
-use gabion_tests::{Cluster, KIB, content};
+use gabion_tests::{KIB, content};
 
-use super::{
-    SHORT_WAIT, admitted, begin_upload, complete, copy, delete_many, get, put, put_part, put_policy, start, statement,
-};
+use super::{SHORT_WAIT, admitted, complete, copy, delete_many, get, put, put_part, put_policy, start, statement};
 
 const OPEN: [&str; 1] = ["--allow-anonymous"];
 

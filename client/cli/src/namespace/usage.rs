@@ -297,7 +297,7 @@ mod tests {
     /// Shows a cluster in which all free space can be used.
     fn shown(status: &Status, trash: TrashTotals, reclaimable: Option<u64>, space: &Space) -> String {
         super::shown(
-            &record(status, Room::of_cluster(status, u64::MAX), trash, Some(reclaimable)),
+            &record(status, Room::of_cluster(status, u64::MAX), trash, reclaimable),
             space,
         )
     }

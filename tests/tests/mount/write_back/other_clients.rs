@@ -3,7 +3,7 @@
 use gabion_tests::mount::Mount;
 use gabion_tests::{DEADLINE, until};
 
-use super::{mount, program_in_delegation, small_cluster, small_plan};
+use super::{mount, program_in_delegation, small_cluster};
 
 #[test]
 fn the_cluster_stores_exactly_what_the_mount_has_shown() {

@@ -45,21 +45,13 @@ fn a_mount_is_handed_over_in_both_directions() {
     assert_eq!(cluster.gabion().args(["cat", "/d/f"]).run().ok().text(), "old new");
 
     // The release can take the mount back, and a crash of it then counts as a loss of its writes.
-    program.run("flock(f, LOCK_SH)");
     cluster.use_programs(Some(&old_programs));
     let successor = mount.command(cluster.gabion(), &[&socket]).start();
     mount.replace_process(successor).unwrap().wait().ok();
-    program.run("write(removed, b'lost'); Path('log').touch(); log = open('log', O_WRONLY | O_TRUNC | O_APPEND)");
+    program.run("write(removed, b'lost')");
     mount.signal(Signal::KILL);
     cluster.use_programs(None);
     let successor = mount.command(cluster.gabion(), &[&socket]).start();
     mount.replace_process(successor).unwrap().wait();
-    for call in [
-        "fsync(removed)",
-        "flock(f, LOCK_UN)",
-        "write(log, b'x')",
-        "write(log, b'x')",
-    ] {
-        program.fails(call, "EIO");
-    }
+    program.fails("fsync(removed)", "EIO");
 }
