@@ -62,8 +62,8 @@ pub(crate) async fn run(context: &Context, command: Tls) -> Result<(), Failure> 
 fn meaning(mode: TlsMode) -> &'static str {
     match mode {
         TlsMode::Off => "connections are not encrypted",
-        TlsMode::Prefer => "connections are encrypted, except those of older releases",
-        TlsMode::Require => "all connections are encrypted, and older releases are refused",
+        TlsMode::Prefer => "connections are encrypted",
+        TlsMode::Require => "all connections are encrypted",
     }
 }
 
@@ -76,10 +76,6 @@ async fn status(context: &Context, format: Format) -> Result<(), Failure> {
     };
     print_record(format, &record, &|output| {
         output.line(&format!("TLS mode: {} ({})", record.mode, meaning(record.mode)))?;
-        if !record.old_servers.is_empty() {
-            let names = record.old_servers.join(", ");
-            output.line(&format!("These chunkservers run a release without TLS: {names}"))?;
-        }
         if record.plain_keys.is_empty() {
             return output.line("No key is recorded as having connected without TLS within the last day.");
         }

@@ -10,10 +10,10 @@ pub(crate) enum Tls {
     /// Show the TLS mode, and the keys that still connect without TLS
     #[command(after_help = "\
 Examples:
-  # See who would be refused if TLS were required
+  # See which keys have connected without TLS
   gabion admin tls status")]
     Status(Printing),
-    /// Encrypt all connections, but still admit programs that are too old for TLS
+    /// Encrypt all connections, even if keys have recently connected without TLS
     #[command(after_help = "\
 Open connections are replaced without interrupting their work.
 
@@ -21,7 +21,7 @@ Examples:
   # Turn TLS on in a cluster that was upgraded
   gabion admin tls prefer --apply")]
     Prefer(Applying),
-    /// Encrypt all connections, and refuse programs that are too old for TLS
+    /// Encrypt all connections
     #[command(after_help = "\
 The command is refused if a key has connected without TLS within the last day, unless you add --force.
 
