@@ -130,43 +130,21 @@ pub use data::read::{CachedFile, DownloadOptions, FilePart, FileReader, FileStre
 pub use data::write::QueuedChange;
 pub use data::write::{Appender, CreateOptions, FileWriter, RangeWrite, ResumedUpload, WriteStream};
 pub use gabion_protocol::access::{DirectoryGrant, Right, Rights};
-pub use gabion_protocol::classes::{StorageClass, StoragePolicy};
 pub use gabion_protocol::error::Tried;
-pub use gabion_protocol::health;
 pub use gabion_protocol::keys::{Identity, KeyFile, KeyFileError, Role};
-pub use gabion_protocol::messages::data::ReplicaCheck;
 pub use gabion_protocol::messages::master::{
-    Admin, AdminState, AdminStateChange, AttributeChange, Attributes, BalancePlan, ChunkInfo, ChunkProblem,
-    ChunkReport, ChunkState, Defaults, DiskEncryption, DiskInfo, DiskState, Entry, EntryKind, Extent, Health, KeptIn,
-    Load, MasterInfo, MasterLevel, Page, Program, Programs, QuotaChange, QuotaLimits, QuotaReport, QuotaUse, Replica,
-    ReplicaRepairState, ReplicaReport, ReplicaState, ScrubPass, ScrubProgress, ServerDisks, ServerFill, ServerInfo,
-    ServerInventory, ServerMoves, ServerPlan, ServerProgram, ServerScrub, ServerState, SnapshotInfo, Status,
-    TrashAfter, TrashEntry, TrashId, TrashPage, TrashRef, TrashTotals, TreeProgress, UnhealthyChunk, UpgradeStatus,
-};
-pub use gabion_protocol::messages::master::{
-    AttributeFilter, AttributeUpdate, ChangeOptions, FileVersion, Metadata, MetadataPage, Precondition, SourceRange,
-};
-pub use gabion_protocol::messages::master::{
-    AuditAction, AuditEntry, AuditGap, AuditPage, AuditQuery, AuditRecord, ConnectionKind, DefaultAccess, KeyChange,
-    KeyInfo, KeyList, KeyPlan, KeyUse, OwnRights,
-};
-pub use gabion_protocol::messages::master::{Capacity, HolderInfo};
-pub use gabion_protocol::messages::master::{ClassSpace, SpaceByClass, StorageDirectory, StorageUsage};
-pub use gabion_protocol::messages::master::{DirectoryQuota, QuotaCounts, SpaceBreakdown, SpaceParts};
-pub use gabion_protocol::messages::master::{HeldRoots, MasterRoots, OldKey, RootId, RootStatus};
-pub use gabion_protocol::messages::master::{KeyLimit, RequestLoad, Top, TopRow};
-pub use gabion_protocol::messages::master::{KeyPage, KeyQuery, ListedKey};
-pub use gabion_protocol::messages::master::{LockEnd, Period, ScheduleInfo, ScheduleRule, SnapshotDetails};
-pub use gabion_protocol::messages::master::{
-    PlainKey, SettingChange, SettingInfo, SettingList, SettingMutability, SettingSource, TlsStatus,
+    AttributeChange, AttributeFilter, AttributeUpdate, Attributes, AuditAction, AuditEntry, AuditGap, AuditPage,
+    AuditQuery, AuditRecord, Capacity, ChangeOptions, ConnectionKind, DefaultAccess, Defaults, Entry, EntryKind,
+    Extent, FileVersion, Health, KeptIn, KeyChange, KeyInfo, KeyList, KeyPage, KeyPlan, KeyQuery, KeyUse, ListedKey,
+    Load, LockEnd, MasterInfo, Metadata, MetadataPage, OwnRights, Page, Period, Precondition, QuotaChange, QuotaLimits,
+    QuotaReport, QuotaUse, Replica, ScheduleInfo, ScheduleRule, ServerInfo, SnapshotDetails, SnapshotInfo, SourceRange,
+    Status, TrashAfter, TrashEntry, TrashId, TrashPage, TrashRef, TrashTotals, TreeProgress,
 };
 pub use gabion_protocol::path::PathError;
 pub use gabion_protocol::permissions::NewMode;
-pub use gabion_protocol::tls::TlsMode;
-pub use gabion_protocol::token::Token;
 pub use gabion_protocol::{
-    Action, ChunkId, ClusterId, ErrorCause, ErrorCode, FsPath, Generation, HolderId, IdParseError, Ino, MasterId,
-    ReplicaNumber, ServerId, StateTime, Timeline, UploadGeneration, VolumeId, WireError,
+    Action, ChunkId, ClusterId, ErrorCause, ErrorCode, FsPath, IdParseError, Ino, MasterId, ServerId, StateTime,
+    WireError,
 };
 #[doc(hidden)]
 pub use local::name_encoding;

@@ -10,8 +10,9 @@ use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use gabion_client::{
     AttributeChange, AttributeFilter, ChangeOptions, Client, CreateOptions, DirOptions, Error, FsPath, Ino, KeyFile,
-    Metadata, Precondition, Timeline, Walk,
+    Metadata, Precondition, Walk,
 };
+use gabion_protocol::Timeline;
 use gabion_protocol::access::hidden::HIDDEN_PREFIX;
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::process::wall_ms;

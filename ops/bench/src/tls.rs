@@ -1,7 +1,8 @@
 //! Measures what TLS costs: the same uploads, downloads and small files on one cluster, alternately with and without it.
 
 use anyhow::{Result, ensure};
-use gabion_client::{Client, ClientTls, Config, TlsMode};
+use gabion_client::{Client, ClientTls, Config};
+use gabion_protocol::tls::TlsMode;
 
 use crate::data::{Bench, Sizes, Step, row};
 use crate::report::{Row, interleave};

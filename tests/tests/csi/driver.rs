@@ -4,12 +4,13 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use bytes::Bytes;
-use gabion_client::{Client, Config, KeyFile, TlsMode};
+use gabion_client::{Client, Config, KeyFile};
 use gabion_csi::Code;
 use gabion_csi::messages::{
     CapacityRange, ControllerExpandVolumeRequest, CreateSnapshotRequest, CreateVolumeRequest, Enumerated, Id,
     MountVolume, VolumeCapability, VolumeContentSource,
 };
+use gabion_protocol::tls::TlsMode;
 use gabion_tests::command::Tool;
 use gabion_tests::process::{Process, command};
 use gabion_tests::{Cluster, DEADLINE, Plan, until};

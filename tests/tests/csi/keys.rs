@@ -1,6 +1,7 @@
 //! The keys that the masters issue, and those that the chart's job creates.
 
-use gabion_client::{ErrorCode, KeyFile, TlsMode};
+use gabion_client::{ErrorCode, KeyFile};
+use gabion_protocol::tls::TlsMode;
 use gabion_tests::Cluster;
 use gabion_tests::binaries::binary;
 use gabion_tests::command::Tool;

@@ -1,6 +1,7 @@
 //! The decisions of the chart's rollout that need no real pods.
 
-use gabion_client::{AdminState, KeyChange, Right};
+use gabion_client::{KeyChange, Right};
+use gabion_protocol::messages::master::AdminState;
 use gabion_tests::cluster::fs_path;
 use gabion_tests::process::Process;
 use gabion_tests::{Cluster, DEADLINE, until};

@@ -182,7 +182,7 @@ fn health_and_events_work_without_a_leader() {
 
 #[test]
 fn a_muted_finding_does_not_count_for_the_exit_code() {
-    let cluster = Cluster::plan().tls(gabion_client::TlsMode::Require).start();
+    let cluster = Cluster::plan().tls(gabion_protocol::tls::TlsMode::Require).start();
     admin(&cluster, "tls prefer --apply").ok();
     await_event(&cluster, "GRANTS_UNPROTECTED", "");
     cluster.await_finding("GRANTS_UNPROTECTED", 8);

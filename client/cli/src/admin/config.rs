@@ -1,7 +1,7 @@
 //! `gabion admin config`: reads and changes the masters' settings while the cluster runs.
 
 use gabion_client::terminal::{Columns, Failure, Format};
-use gabion_client::{SettingInfo, SettingMutability, SettingSource};
+use gabion_protocol::messages::master::{SettingInfo, SettingMutability, SettingSource};
 use serde::Serialize;
 
 use crate::args::admin::config::{Config, ConfigGet};

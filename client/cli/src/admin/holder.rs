@@ -1,7 +1,9 @@
 //! `gabion admin holder`: lists and evicts the mounts that hold file locks or delegations.
 
+use gabion_client::Role;
 use gabion_client::terminal::{Columns, Failure, ago, text, time};
-use gabion_client::{HolderId, HolderInfo, Role};
+use gabion_protocol::HolderId;
+use gabion_protocol::messages::master::HolderInfo;
 use gabion_protocol::text::count;
 use serde::Serialize;
 

@@ -2,8 +2,9 @@
 
 use std::num::NonZeroU32;
 
+use gabion_client::Role;
 use gabion_client::terminal::{Columns, Failure, Format, or_dash};
-use gabion_client::{KeyLimit, Role};
+use gabion_protocol::messages::master::KeyLimit;
 use gabion_protocol::output::note;
 use gabion_protocol::text::printable;
 use serde::Serialize;

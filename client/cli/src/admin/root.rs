@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use gabion_client::procedures::root_rotation;
 use gabion_client::terminal::{Columns, Failure, Format};
-use gabion_client::{MasterRoots, OldKey, RootStatus};
 use gabion_protocol::keys::hex;
+use gabion_protocol::messages::master::{MasterRoots, OldKey, RootStatus};
 use gabion_protocol::text::{printable, rough_span};
 use serde::Serialize;
 

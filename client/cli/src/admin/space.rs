@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use gabion_client::terminal::{Columns, Failure, text};
-use gabion_client::{SpaceBreakdown, SpaceParts};
+use gabion_protocol::messages::master::{SpaceBreakdown, SpaceParts};
 use gabion_protocol::process::wall_ms;
 use gabion_protocol::text::rough_span;
 use serde::Serialize;

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use gabion_client::terminal::{Columns, Failure, Format};
-use gabion_client::{PlainKey, TlsMode};
+use gabion_protocol::messages::master::PlainKey;
 use gabion_protocol::text::rough_span;
+use gabion_protocol::tls::TlsMode;
 use serde::Serialize;
 
 use crate::args::admin::access::Applying;

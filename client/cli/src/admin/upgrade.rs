@@ -86,7 +86,7 @@ pub(crate) async fn finish(context: &Context, arguments: Applying) -> Result<(),
 
 #[cfg(test)]
 mod tests {
-    use gabion_client::{MasterLevel, Program, ServerProgram, UpgradeStatus};
+    use gabion_protocol::messages::master::{MasterLevel, Program, ServerProgram, UpgradeStatus};
     use gabion_protocol::{MasterId, ServerId};
 
     use super::*;

@@ -1,7 +1,8 @@
 //! `gabion quota`: shows and sets how much directories may hold.
 
 use gabion_client::terminal::{Columns, Failure, Table, Tally, or_dash, print, text};
-use gabion_client::{DirectoryQuota, QuotaChange, QuotaLimits, QuotaReport, QuotaUse};
+use gabion_client::{QuotaChange, QuotaLimits, QuotaReport, QuotaUse};
+use gabion_protocol::messages::master::DirectoryQuota;
 use serde::Serialize;
 
 use crate::args::{PrintingSizes, QuotaClear, QuotaGet, QuotaSet};

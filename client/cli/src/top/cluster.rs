@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use gabion_client::terminal::{Columns, Failure, text};
-use gabion_client::{RequestLoad, Top, TopRow};
+use gabion_protocol::messages::master::{RequestLoad, Top, TopRow};
 use gabion_protocol::output::note;
 use serde::Serialize;
 

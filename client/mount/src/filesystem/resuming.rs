@@ -1,7 +1,7 @@
 //! Leaves the open files to a successor, and takes them over from a predecessor.
 
 use futures_util::future::join_all;
-use gabion_client::HolderId;
+use gabion_protocol::HolderId;
 
 use super::tables::{Filesystem, Listing};
 use crate::file::{Handle, OpenFile};

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use gabion_client::{HolderId, Ino};
+use gabion_client::Ino;
+use gabion_protocol::HolderId;
 use gabion_protocol::limits::LOCK_RANGES_MAX;
 
 use super::grants::close;

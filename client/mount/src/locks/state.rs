@@ -4,7 +4,8 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use gabion_client::{Channel, Client, Holder, HolderId, Ino};
+use gabion_client::{Channel, Client, Holder, Ino};
+use gabion_protocol::HolderId;
 use gabion_protocol::locks::{LockRange, LockRanges, LockScope, LockTarget};
 use parking_lot::Mutex;
 use tokio::sync::Notify;

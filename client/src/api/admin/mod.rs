@@ -27,6 +27,7 @@ use bytes::Bytes;
 use gabion_protocol::frame::Kind;
 use gabion_protocol::ids::{ChunkId, ReplicaNumber, ServerId};
 use gabion_protocol::messages::data;
+use gabion_protocol::messages::data::ReplicaCheck;
 use gabion_protocol::messages::master::{
     Admin, ChunkProblem, Extent, Op, Query, Replica, Response, Status, UnhealthyChunk,
 };
@@ -36,7 +37,7 @@ use crate::base::error::{Context as _, unexpected_from_chunkserver, unpack};
 use crate::base::random;
 use crate::data::state::ClientState;
 use crate::policy::chain::ProbeResult;
-use crate::{Client, Error, ReplicaCheck};
+use crate::{Client, Error};
 pub use erasure::StoredExtent;
 pub(crate) use recovery::StateExport;
 pub use scrub::ScrubStarted;

@@ -16,6 +16,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use gabion_protocol::keys::{KeyOwner, RootKey, is_key_name};
+use gabion_protocol::messages::master::RootId;
 use gabion_protocol::setup::shell_word;
 use gabion_protocol::{ErrorCode, durable, text_file};
 
@@ -23,7 +24,7 @@ use super::added_machines;
 use super::step::Files;
 use crate::procedures::tree::local::cannot;
 use crate::procedures::upgrade::Server;
-use crate::{Error, Identity, KeyFile, KeyFileError, Role, RootId};
+use crate::{Error, Identity, KeyFile, KeyFileError, Role};
 
 const ROOT: &str = "root.key";
 const PREVIOUS: &str = "previous-root.key";

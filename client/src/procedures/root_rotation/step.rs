@@ -2,8 +2,9 @@
 //!
 //! Masters come first, because only a master with the new root key accepts keys from it. The old root key is retired last.
 
+use gabion_protocol::messages::master::{OldKey, RootId, RootStatus};
+
 use crate::procedures::upgrade::{Cluster, Obstacle, Server};
-use crate::{OldKey, RootId, RootStatus};
 
 /// What the cluster's directory contains.
 #[derive(Debug, Clone, Copy)]

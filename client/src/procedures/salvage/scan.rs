@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, VecDeque};
 use futures_util::future::join_all;
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::messages::data::{ReplicaRecord, Stored};
+use gabion_protocol::messages::master::AdminState;
 use gabion_protocol::{ChunkId, Ino, ServerId, text};
 
 use super::found::{ChunkSet, FoundFiles, Replicas, is_usable, majority};
 use super::stripes::{ShardGroup, ShardGroups};
-use crate::{AdminState, Error, Health, Operator};
+use crate::{Error, Health, Operator};
 
 /// Records that wait to be merged, from all servers together.
 const BUFFERED_RECORDS: usize = 100_000;

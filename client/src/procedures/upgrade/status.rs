@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use gabion_protocol::hello::LEVEL_MAX;
+use gabion_protocol::messages::master::{MasterLevel, Program, Programs, ServerProgram, UpgradeStatus};
 use gabion_protocol::{MasterId, text};
 use serde::Serialize;
 
 use super::step::Release;
-use crate::{Error, ErrorCode, MasterLevel, Operator, Program, Programs, ServerProgram, UpgradeStatus};
+use crate::{Error, ErrorCode, Operator};
 
 /// The commands that remove a chunkserver and a master.
 pub(crate) const REMOVE: &str = "`gabion admin server remove` or `gabion admin raft remove`";

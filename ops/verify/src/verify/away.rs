@@ -8,8 +8,9 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use gabion_client::{Client, Error, Extent, Health, Replica, ReplicaCheck, ServerId};
+use gabion_client::{Client, Error, Extent, Health, Replica, ServerId};
 use gabion_protocol::ErrorCode;
+use gabion_protocol::messages::data::ReplicaCheck;
 use tokio::time::{Instant, sleep, sleep_until};
 
 /// Longest wait for the first answer of a server that the masters count as lost: it may be reachable from here all the same.

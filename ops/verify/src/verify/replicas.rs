@@ -12,8 +12,10 @@ use std::collections::{BTreeMap, HashSet};
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use gabion_client::terminal::{Columns, Failure, FileProgress, Format, Progress, Table, print, text};
-use gabion_client::{Client, Entry, Error, Extent, FsPath, Replica, ReplicaCheck, ReplicaState, StoredExtent, Walk};
+use gabion_client::{Client, Entry, Error, Extent, FsPath, Replica, StoredExtent, Walk};
 use gabion_protocol::ErrorCode;
+use gabion_protocol::messages::data::ReplicaCheck;
+use gabion_protocol::messages::master::ReplicaState;
 use gabion_protocol::output::note;
 use serde::Serialize;
 

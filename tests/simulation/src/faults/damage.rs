@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use gabion_client::AdminStateChange;
+use gabion_protocol::messages::master::AdminStateChange;
 use gabion_simulated_kernel::{self as kernel, Host, disk};
 use tokio::time::sleep;
 use walkdir::WalkDir;

@@ -2,7 +2,7 @@
 //!
 //! Invariant: the removal completes. The server is destroyed immediately, so the other workloads notice if it was still needed.
 
-use gabion_client::{AdminState, AdminStateChange};
+use gabion_protocol::messages::master::{AdminState, AdminStateChange};
 
 use crate::run::{self, Phase};
 use crate::workload::{pause, unless_outage};

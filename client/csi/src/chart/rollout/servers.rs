@@ -3,8 +3,9 @@
 //! A StatefulSet's own rolling update would stop its first pod whatever the state of the cluster, and would update masters and
 //! chunkservers at the same time. This follows the order of `gabion admin upgrade next` instead.
 
+use gabion_client::Operator;
 use gabion_client::procedures::upgrade;
-use gabion_client::{AdminState, AdminStateChange, Operator};
+use gabion_protocol::messages::master::{AdminState, AdminStateChange};
 use hyper::Method;
 
 use super::release::{Pod, Release, wait};

@@ -17,7 +17,8 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use futures_util::future::{BoxFuture, Shared};
-use gabion_client::{File, FileReader, HolderId, Ino, KeptOpen, Metadata};
+use gabion_client::{File, FileReader, Ino, KeptOpen, Metadata};
+use gabion_protocol::HolderId;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::OwnedMutexGuard;
 

@@ -4,9 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gabion_client::{FsPath, HolderId, Ino, Metadata};
-use gabion_protocol::ClusterId;
+use gabion_client::{FsPath, Ino, Metadata};
 use gabion_protocol::locks::{LockRanges, LockTarget};
+use gabion_protocol::{ClusterId, HolderId};
 use serde::{Deserialize, Serialize};
 
 /// A process refuses a journal of a later version. Raise it with every change, even a new record.

@@ -1,8 +1,8 @@
 use std::os::unix::fs::MetadataExt as _;
 
-use gabion_client::{Entry, EntryKind, FsPath, HolderId, Ino, Metadata};
-use gabion_protocol::ClusterId;
+use gabion_client::{Entry, EntryKind, FsPath, Ino, Metadata};
 use gabion_protocol::locks::{LockClass, LockRange, LockRanges, LockTarget};
+use gabion_protocol::{ClusterId, HolderId};
 
 use super::format::*;
 use super::*;

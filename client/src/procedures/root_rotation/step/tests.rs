@@ -1,6 +1,8 @@
+use gabion_protocol::messages::master::{HeldRoots, MasterRoots};
+
 use super::*;
 use crate::procedures::upgrade::ServerState as State;
-use crate::{HeldRoots, Identity, MasterId, MasterRoots, Role};
+use crate::{Identity, MasterId, Role};
 
 const OLD: RootId = root(1, 1);
 const NEW: RootId = root(2, 2);

@@ -5,7 +5,8 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use gabion_client::{Client, CopyOptions, CreateOptions, KeyLimit, Role, TopRow, TreeCopier};
+use gabion_client::{Client, CopyOptions, CreateOptions, Role, TreeCopier};
+use gabion_protocol::messages::master::{KeyLimit, TopRow};
 use gabion_simulated_kernel::{self as kernel, disk};
 use tokio::time::sleep;
 

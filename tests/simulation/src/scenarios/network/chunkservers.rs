@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use gabion_client::AdminStateChange;
+use gabion_protocol::messages::master::AdminStateChange;
 use gabion_simulated_kernel::Host;
 use tokio::time::sleep;
 

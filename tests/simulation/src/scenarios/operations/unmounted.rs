@@ -4,7 +4,9 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::time::Duration;
 
-use gabion_client::{AdminStateChange, Error, Health, ServerId, health};
+use gabion_client::{Error, Health, ServerId};
+use gabion_protocol::health;
+use gabion_protocol::messages::master::AdminStateChange;
 use gabion_simulated_kernel::Host;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
