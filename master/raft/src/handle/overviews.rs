@@ -35,7 +35,7 @@ impl RaftHandle {
     /// Asks the leader for its overview.
     ///
     /// # Errors
-    /// If it does not answer within `deadline`, does not lead any more, or is of the first release.
+    /// If it does not answer within `deadline`, or does not lead any more.
     pub async fn overview_of(&self, (id, node): KnownLeader, deadline: Duration) -> Result<Overview, WireError> {
         // It can be large, so it shares the connection of snapshots, which a follower does not use, and delays no vote.
         let asked = self.0.links.ask(

@@ -11,7 +11,7 @@ use crate::server::shared::{Master, read_view};
 use gabion_state::events;
 use gabion_state::key::HealthLog;
 
-/// The key under which a master reports the encryption of its disk to the others, beside its settings. Older releases ignore it.
+/// The key under which a master reports the encryption of its disk to the others, beside its settings.
 pub(in crate::server) const PROFILE_KEY: &str = "disk_encryption";
 /// The most reports in one answer. A disk takes 17 bytes.
 const PAGE_REPORTS: usize = MESSAGE_BYTES_MAX / (32 * DISKS_MAX);

@@ -97,10 +97,7 @@ impl Master {
         let peers = self.raft.peer_settings().into_iter();
         list.warnings
             .extend(peers.filter(|(_, settings)| settings.is_none()).map(|(id, _)| {
-                format!(
-                    "the configuration of m{id} could not be checked, because that master has not responded or runs an \
-                     older release"
-                )
+                format!("the configuration of m{id} could not be checked, because that master has not responded")
             }));
         Ok(Response::Settings(list))
     }

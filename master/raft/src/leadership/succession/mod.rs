@@ -1,8 +1,8 @@
 //! Replaces a leader whose process has ended, sooner than Raft's timeouts would.
 //!
 //! Each follower decides for itself when the leader has gone ([`departure`]). One of them then asks the others whether they would
-//! vote for it, and stands for election once a majority would. Masters of older releases answer by Raft's usual rules, so they
-//! only delay this. If it fails, Raft's timeouts start an election as they always do.
+//! vote for it, and stands for election once a majority would. If that fails,
+//! Raft's timeouts start an election as they always do.
 
 mod departure;
 

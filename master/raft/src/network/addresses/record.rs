@@ -1,6 +1,6 @@
 //! The leader probes the addresses that masters report for themselves, and records them in the membership.
 //!
-//! The change is an ordinary membership entry with the same voters. Every release can apply it, so it needs no feature level.
+//! The change is an ordinary membership entry with the same voters.
 
 use std::time::Duration;
 
