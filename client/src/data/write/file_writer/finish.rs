@@ -26,7 +26,7 @@ impl FileWriter {
     /// a file, the writer must have been created with [`CreateOptions::replace`].
     ///
     /// # Errors
-    /// As [`Self::finish`]; [`ErrorCode::PreconditionFailed`].
+    /// As [`Self::finish`]; [`gabion_protocol::ErrorCode::PreconditionFailed`].
     pub async fn finish_with(mut self, options: ChangeOptions) -> Result<Metadata, Error> {
         self.check_failed()?;
         self.begin()?;
