@@ -8,6 +8,18 @@ use gabion_protocol::output::note;
 
 use crate::context::Context;
 
+/// Calls `act` for each of `items` as [`each`] does, and ends the command as [`finish`] does.
+pub(crate) async fn for_all<'i, T: Display>(
+    items: &'i [T],
+    noun: &str,
+    verb: &str,
+    act: impl AsyncFnMut(&'i T) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let mut tally = Tally::default();
+    each(items, &mut tally, act).await;
+    finish(tally, noun, verb)
+}
+
 /// Calls `act` for each of `items` and counts the results. After a failure that would affect all of them, such as that of
 /// a cluster that cannot be reached, the others are skipped.
 pub(crate) async fn each<'i, T: Display + 'i>(

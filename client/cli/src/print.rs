@@ -50,6 +50,18 @@ pub(crate) fn print_list<T: Serialize>(format: Format, list: Named<'_, T>, show:
     output.flush()
 }
 
+/// Refuses to print one JSON document if the output `follows` its source. `noun` names what a line of the output describes.
+pub(crate) fn check_endless(follows: bool, format: Format, noun: &str) -> Result<(), Failure> {
+    if follows && format == Format::Json {
+        let message = "--follow cannot be used with -o json, because the output never ends";
+        return Err(Failure::usage(
+            message,
+            format!("use -o jsonl, which prints one {noun} per line"),
+        ));
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,6 +1,6 @@
 //! `gabion storage`: sets the policies that choose between SSDs and hard disks, and shows where files are.
 
-use gabion_client::terminal::{Columns, Failure, text};
+use gabion_client::terminal::{Columns, Failure, or_dash, text};
 use gabion_protocol::StorageClass::{self, Hdd, Ssd};
 use gabion_protocol::config::Span;
 use gabion_protocol::messages::master::{StorageDirectory, StorageUsage};
@@ -125,10 +125,6 @@ async fn status(context: &Context, arguments: StorageStatus) -> Result<(), Failu
         &record,
         &record.render(arguments.printing.bytes),
     )
-}
-
-fn or_dash(value: Option<impl ToString>) -> String {
-    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
 impl StatusRecord {

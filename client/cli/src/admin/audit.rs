@@ -16,6 +16,7 @@ use serde::Serialize;
 
 use crate::args::admin::access::Audit;
 use crate::context::Context;
+use crate::print::check_endless;
 
 /// Time between two requests for new records.
 const POLL: Duration = Duration::from_millis(500);
@@ -81,12 +82,7 @@ impl From<AuditGap> for GapRecord {
 }
 
 pub(super) async fn run(context: &Context, arguments: Audit) -> Result<(), Failure> {
-    if arguments.follow && arguments.printing.output == Format::Json {
-        return Err(Failure::usage(
-            "--follow cannot be used with -o json, because the output never ends",
-            "use -o jsonl, which prints one record per line",
-        ));
-    }
+    check_endless(arguments.follow, arguments.printing.output, "record")?;
     context.until_stopped(list(context, &arguments)).await
 }
 

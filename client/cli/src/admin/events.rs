@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use crate::args::admin::health::Events;
 use crate::context::Context;
-use crate::print::Named;
+use crate::print::{Named, check_endless};
 
 /// Time between two requests for new events: the leader looks for findings once a second.
 const POLL: Duration = Duration::from_millis(500);
@@ -38,12 +38,7 @@ impl From<Event> for EventRecord {
 }
 
 pub(crate) async fn run(context: &Context, arguments: Events) -> Result<(), Failure> {
-    if arguments.follow && arguments.printing.output == Format::Json {
-        return Err(Failure::usage(
-            "--follow cannot be used with -o json, because the output never ends",
-            "use -o jsonl, which prints one event per line",
-        ));
-    }
+    check_endless(arguments.follow, arguments.printing.output, "event")?;
     context.until_stopped(list(context, &arguments)).await
 }
 

@@ -12,7 +12,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 use crate::args::{Append, SetReplicas, Truncate, remote_path};
 use crate::context::Context;
-use crate::each::{each, each_below, finish};
+use crate::each::{each, each_below, finish, for_all};
 use crate::namespace::glob;
 
 const USAGE: &str = "usage: gabion append LOCAL_FILE REMOTE_FILE";
@@ -164,13 +164,11 @@ async fn copy(mut from: impl AsyncRead + Unpin, to: &mut Appender, bar: &FilePro
 }
 
 pub(crate) async fn truncate(context: &Context, truncate: Truncate) -> Result<(), Failure> {
-    let mut tally = Tally::default();
-    each(&truncate.paths, &mut tally, async |path| {
+    for_all(&truncate.paths, "file", "truncated", async |path| {
         let file = context.client.open_file(path).await?;
         Ok(file.truncate(truncate.size.0).await?)
     })
-    .await;
-    finish(tally, "file", "truncated")
+    .await
 }
 
 pub(crate) async fn set_replicas(context: &Context, set: SetReplicas) -> Result<(), Failure> {

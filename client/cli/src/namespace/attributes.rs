@@ -8,7 +8,7 @@ use gabion_protocol::{ErrorCode, FsPath};
 
 use crate::args::{ChangeMode, ChangeOwner, Ownership, Touch};
 use crate::context::Context;
-use crate::each::{each, each_below, finish};
+use crate::each::{each_below, finish, for_all};
 use crate::namespace::glob;
 
 /// A change that is made to many files.
@@ -80,12 +80,10 @@ async fn change_all(context: &Context, paths: &[FsPath], recursive: bool, change
 
 pub(crate) async fn touch(context: &Context, touch: Touch) -> Result<(), Failure> {
     let modified_ms = touch.date.unwrap_or_else(wall_ms);
-    let mut tally = Tally::default();
-    each(&touch.paths, &mut tally, async |path| {
+    for_all(&touch.paths, "path", "changed", async |path| {
         touch_one(context, path, modified_ms, &touch).await
     })
-    .await;
-    finish(tally, "path", "changed")
+    .await
 }
 
 async fn touch_one(context: &Context, path: &FsPath, modified_ms: i64, touch: &Touch) -> Result<(), Failure> {

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::args::{MakeLinks, ReadLinks};
 use crate::context::Context;
-use crate::each::{each, finish};
+use crate::each::{each, finish, for_all};
 use crate::namespace::names;
 use crate::print::{Named, print_list};
 use crate::records;
@@ -38,8 +38,7 @@ pub(crate) async fn make(context: &Context, links: MakeLinks) -> Result<(), Fail
         parents: links.parents,
         modified_ms: None,
     };
-    let mut tally = Tally::default();
-    each(targets, &mut tally, async |target| {
+    for_all(targets, "symlink", "created", async |target| {
         let at = match into {
             true => below(&path, target)?,
             false => path.clone(),
@@ -47,8 +46,7 @@ pub(crate) async fn make(context: &Context, links: MakeLinks) -> Result<(), Fail
         let made = context.client.link(target, &at, options).await;
         made.map(drop).map_err(|error| with_advice(error).into())
     })
-    .await;
-    finish(tally, "symlink", "created")
+    .await
 }
 
 /// Returns the path in `directory` of a symlink to `target`, under the last name of that.

@@ -13,17 +13,16 @@ use serde::Serialize;
 
 use crate::args::{self, Mkdir, Move, Remove, Stat};
 use crate::context::Context;
-use crate::each::{each, finish};
+use crate::each::{each, finish, for_all};
 use crate::namespace::{glob, tree_size};
 use crate::print::{Named, print_list};
 use crate::records::{self, EntryRecord};
 
 pub(crate) async fn make_directories(context: &Context, mkdir: Mkdir) -> Result<(), Failure> {
-    let mut tally = Tally::default();
     let usual = NewMode::create(NewEntry::Directory, context.config.umask | USUAL_UMASK);
     let asked = mkdir.mode.map_or(usual, NewMode::chosen);
     let options = DirOptions::default().parents(mkdir.parents).mode(asked);
-    each(&mkdir.paths, &mut tally, async |path| {
+    for_all(&mkdir.paths, "path", "created", async |path| {
         let made = context.client.create_dir_with(path, options).await;
         made.map(drop).map_err(|error| {
             Failure::from(error)
@@ -37,8 +36,7 @@ pub(crate) async fn make_directories(context: &Context, mkdir: Mkdir) -> Result<
                 )
         })
     })
-    .await;
-    finish(tally, "path", "created")
+    .await
 }
 
 /// All that is known about an entry, as JSON.
@@ -67,26 +65,19 @@ async fn ask(
     let client = &context.client;
     let path = if follow { &client.resolve(path).await?.0 } else { path };
     let root = client.at(Ino::ROOT);
-    let separately = || async { tokio::join!(client.stat(path), client.attributes(path)) };
     let (found, ahead) = tokio::join!(
         root.stat(path, AttributeFilter::All),
-        OptionFuture::from(at_once.then(separately))
+        OptionFuture::from(at_once.then(|| client.stat(path)))
     );
-    match found {
-        Ok(found) if found.entry.is_file() => {
-            let version = found.version();
-            Ok((found.entry, found.attributes, Some(version)))
-        }
-        Err(error) => Err(error),
-        // A directory is shown with the time that `ls` shows.
-        Ok(_) => {
-            let (entry, attributes) = match ahead {
-                Some(answers) => answers,
-                None => separately().await,
-            };
-            Ok((entry?, attributes?, None))
-        }
-    }
+    let found = found?;
+    let version = found.entry.is_file().then(|| found.version());
+    // A directory is shown with the time that `ls` shows.
+    let entry = match ahead {
+        _ if version.is_some() => found.entry,
+        Some(entry) => entry?,
+        None => client.stat(path).await?,
+    };
+    Ok((entry, found.attributes, version))
 }
 
 pub(crate) async fn stat(context: &Context, stat: Stat) -> Result<(), Failure> {
@@ -244,16 +235,14 @@ impl Target {
 pub(crate) async fn move_all(context: &Context, moves: Move) -> Result<(), Failure> {
     let (sources, target) = Target::split(context, "mv", &moves.paths, moves.no_target_directory).await?;
     target.refuse_collisions("move", &sources)?;
-    let mut tally = Tally::default();
-    each(&sources, &mut tally, async |source| {
+    for_all(&sources, "path", "moved", async |source| {
         match move_one(context, source, &target, moves.force).await {
             // The masters decide this together with the move, so that nothing that appears meanwhile is replaced.
             Err(failure) if moves.no_clobber && failure.is(ErrorCode::Exists) => Ok(()),
             moved => moved,
         }
     })
-    .await;
-    finish(tally, "path", "moved")
+    .await
 }
 
 async fn is_directory(context: &Context, verb: &str, target: &FsPath, required: bool) -> Result<bool, Failure> {

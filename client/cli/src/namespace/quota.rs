@@ -1,13 +1,13 @@
 //! `gabion quota`: shows and sets how much directories may hold.
 
-use gabion_client::terminal::{Columns, Failure, Table, Tally, or_dash, print, text};
+use gabion_client::terminal::{Columns, Failure, Table, or_dash, print, text};
 use gabion_client::{QuotaChange, QuotaLimits, QuotaReport, QuotaUse};
 use gabion_protocol::messages::master::DirectoryQuota;
 use serde::Serialize;
 
 use crate::args::{PrintingSizes, QuotaClear, QuotaGet, QuotaSet};
 use crate::context::Context;
-use crate::each::{each, finish};
+use crate::each::for_all;
 use crate::print::Named;
 
 /// A limit and its use, as JSON. Fields are renamed only with a new schema number.
@@ -68,12 +68,10 @@ pub(crate) async fn set(context: &Context, set: QuotaSet) -> Result<(), Failure>
 }
 
 pub(crate) async fn clear(context: &Context, clear: QuotaClear) -> Result<(), Failure> {
-    let mut tally = Tally::default();
-    each(&clear.paths, &mut tally, async |path| {
+    for_all(&clear.paths, "quota", "cleared", async |path| {
         Ok(context.client.set_quota(path, QuotaChange::Clear).await?)
     })
-    .await;
-    finish(tally, "quota", "cleared")
+    .await
 }
 
 pub(crate) async fn get(context: &Context, get: QuotaGet) -> Result<(), Failure> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use gabion_client::procedures::parts::kind_name;
 use gabion_client::procedures::snapshot::{self, Change, Difference, RestoreOptions};
 use gabion_client::procedures::transfer::{Act, Step};
-use gabion_client::terminal::{Columns, Failure, Format, Output, Table, Tally, print, text, time};
+use gabion_client::terminal::{Columns, Failure, Format, Output, Table, print, text, time};
 use gabion_client::{LockEnd, SnapshotDetails, snapshot_path};
 use gabion_protocol::ErrorCode;
 use gabion_protocol::text::rough_span;
@@ -16,7 +16,7 @@ use crate::args::{
     SnapshotCreate, SnapshotDiff, SnapshotList, SnapshotLock, SnapshotRemove, SnapshotRestore, SnapshotState,
 };
 use crate::context::Context;
-use crate::each::{each, finish};
+use crate::each::{finish, for_all};
 use crate::print::{Named, print_text};
 
 /// A snapshot, as JSON. Fields are renamed only with a new schema number.
@@ -71,12 +71,10 @@ pub(crate) async fn remove(context: &Context, remove: SnapshotRemove) -> Result<
     if remove.dry_run {
         return context.until_stopped(preview_removal(context, remove)).await;
     }
-    let mut tally = Tally::default();
-    each(&remove.snapshots, &mut tally, async |of| {
+    for_all(&remove.snapshots, "snapshot", "removed", async |of| {
         Ok(context.client.remove_snapshot(&of.directory, &of.name).await?)
     })
-    .await;
-    finish(tally, "snapshot", "removed")
+    .await
 }
 
 async fn preview_removal(context: &Context, remove: SnapshotRemove) -> Result<(), Failure> {

@@ -9,6 +9,7 @@ use gabion_client::terminal::{Failure, Format, Output};
 use serde::Serialize;
 
 use crate::args::top::Top as Arguments;
+use crate::print::check_endless;
 
 /// Moves the cursor to the top of the terminal, and clears everything below it.
 const CLEAR: &str = "\x1b[H\x1b[J";
@@ -28,12 +29,7 @@ struct Screen {
 impl Screen {
     fn new(arguments: &Arguments) -> Result<Self, Failure> {
         let format = arguments.printing.output;
-        if arguments.follow && format == Format::Json {
-            return Err(Failure::usage(
-                "--follow cannot be used with -o json, because the output never ends",
-                "use -o jsonl, which prints one report per line",
-            ));
-        }
+        check_endless(arguments.follow, format, "report")?;
         let redraws = format == Format::Table && !arguments.once && std::io::stdout().is_terminal();
         Ok(Self {
             format,
