@@ -26,12 +26,21 @@ impl States {
         mut each: impl FnMut(Option<Entry>, Option<Entry>, bool),
     ) -> Result<(), Error> {
         if !is_in_newer {
-            return self.all_names(below, false, each).await;
+            let mut all = Walk::to_depth(self.client.clone(), remote_below(&self.older, below)?, 1);
+            while let Some(found) = all.next().await {
+                each(Some(found?.1), None, false);
+            }
+            return Ok(());
         }
         let mut page = self.page(below, None).await?;
         loop {
             for (old, new) in page.entries {
-                let is_same = self.is_same(below, old.as_ref().zip(new.as_ref())).await?;
+                let is_same = match old.as_ref().zip(new.as_ref()) {
+                    Some(both) => {
+                        holds_same(&self.client, (&self.older, &self.newer), &name_of(below, both.0), both).await?
+                    }
+                    None => false,
+                };
                 each(old, new, is_same);
             }
             let Some(after) = page.next else { return Ok(()) };
@@ -46,50 +55,6 @@ impl States {
         let answer = self.client.state.masters.query(query).await;
         unpack!(answer, Response::AboutSnapshots(SnapshotAnswer::Diff(page)) => page).context(|| cannot)
     }
-
-    async fn is_same(&self, below: &str, both: Option<(&Entry, &Entry)>) -> Result<bool, Error> {
-        let Some((old, new)) = both else { return Ok(false) };
-        holds_same(
-            &self.client,
-            (&self.older, &self.newer),
-            &name_of(below, old),
-            (old, new),
-        )
-        .await
-    }
-
-    /// Does what [`Self::names`] does by listing the directory in both states.
-    async fn all_names(
-        &self,
-        below: &str,
-        is_in_newer: bool,
-        mut each: impl FnMut(Option<Entry>, Option<Entry>, bool),
-    ) -> Result<(), Error> {
-        let list = |root, deepest| {
-            let directory = remote_below(root, below)?;
-            Ok::<_, Error>(Walk::to_depth(self.client.clone(), directory, deepest))
-        };
-        let mut olds = list(&self.older, 1)?;
-        let mut news = list(&self.newer, usize::from(is_in_newer))?;
-        let (mut old, mut new) = (next(&mut olds).await?, next(&mut news).await?);
-        loop {
-            let first = old.iter().chain(&new).map(|entry| &entry.name).min();
-            let Some(name) = first.cloned() else { return Ok(()) };
-            let [left, right] = [&mut old, &mut new].map(|side| side.take_if(|entry| entry.name == name));
-            if left.is_some() {
-                old = next(&mut olds).await?;
-            }
-            if right.is_some() {
-                new = next(&mut news).await?;
-            }
-            let is_same = self.is_same(below, left.as_ref().zip(right.as_ref())).await?;
-            each(left, right, is_same);
-        }
-    }
-}
-
-async fn next(walk: &mut Walk) -> Result<Option<Entry>, Error> {
-    Ok(walk.next().await.transpose()?.map(|(_, entry)| entry))
 }
 
 /// Returns the name of an entry of the directory `below`, which is empty for the root.
