@@ -114,9 +114,7 @@ pub use api::mount::holder::Holder;
 pub use api::mount::leases::Leases;
 #[doc(hidden)]
 pub use api::mount::write_back::WriteBackSession;
-pub use api::namespace::{
-    At, CopyOptions, DirOptions, LinkAttributes, LinkOptions, Trashed, TreeCopier, Walk, snapshot_path,
-};
+pub use api::namespace::{At, CopyOptions, DirOptions, LinkOptions, Trashed, TreeCopier, Walk, snapshot_path};
 pub use api::unlinked_file::KeptOpen;
 pub use api::{objects, versions};
 pub use base::config::{ClientTls, Config, DiskCacheConfig, Settings};

@@ -333,7 +333,7 @@ impl Client {
             modified_ms,
             changes,
         };
-        self.update_entry(path, EditAction::UpdateTarget, update).await
+        self.update_entry(path, update).await
     }
 
     /// Begins to write a file and returns its writer. The file appears at `path` when [`FileWriter::finish`] succeeds,

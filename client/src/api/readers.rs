@@ -72,7 +72,7 @@ impl Client {
             &self.state,
             &FsPath::root(),
             of.entry.clone(),
-            Some(FileHandle { base, path }),
+            FileHandle { base, path },
         )
     }
 

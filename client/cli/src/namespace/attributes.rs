@@ -1,7 +1,7 @@
 //! `gabion chmod`, `gabion chown` and `gabion touch`: attributes of files, not their content.
 
 use gabion_client::terminal::{Failure, Tally};
-use gabion_client::{AttributeChange, Client, CreateOptions, Error, LinkAttributes};
+use gabion_client::{AttributeChange, ChangeOptions, Client, CreateOptions, Error, Ino};
 use gabion_protocol::messages::master::Entry;
 use gabion_protocol::process::wall_ms;
 use gabion_protocol::{ErrorCode, FsPath};
@@ -30,12 +30,9 @@ impl Change {
                 client.change_attributes(path, change).await
             }
             Self::Owner(Ownership { owner, group }) | Self::OwnerOfLink(Ownership { owner, group }) => {
-                let attributes = LinkAttributes {
-                    modified_ms: None,
-                    owner,
-                    group,
-                };
-                client.set_link_attributes(path, attributes).await
+                let mut options = ChangeOptions::default();
+                options.attributes.changes.push(AttributeChange::Owner { owner, group });
+                Ok(client.at(Ino::ROOT).update(path, options).await?.entry)
             }
         }
     }
@@ -88,11 +85,9 @@ pub(crate) async fn touch(context: &Context, touch: Touch) -> Result<(), Failure
 
 async fn touch_one(context: &Context, path: &FsPath, modified_ms: i64, touch: &Touch) -> Result<(), Failure> {
     if touch.no_dereference {
-        let told = LinkAttributes {
-            modified_ms: Some(modified_ms),
-            ..LinkAttributes::default()
-        };
-        return Ok(context.client.set_link_attributes(path, told).await.map(drop)?);
+        let mut options = ChangeOptions::default();
+        options.attributes.modified_ms = Some(modified_ms);
+        return Ok(context.client.at(Ino::ROOT).update(path, options).await.map(drop)?);
     }
     let set = async || context.client.set_attributes(path, None, Some(modified_ms)).await;
     let missing = match set().await {

@@ -71,18 +71,13 @@ impl Client {
         self.at(Ino::ROOT).send(Ino::ROOT, path, action, options).await
     }
 
-    /// Sets `attributes` at `path` with `action`, and returns the entry.
-    pub(crate) async fn update_entry(
-        &self,
-        path: &FsPath,
-        action: EditAction,
-        attributes: AttributeUpdate,
-    ) -> Result<Entry, Error> {
+    /// Sets `attributes` of the entry that `path` leads to, and returns that entry.
+    pub(crate) async fn update_entry(&self, path: &FsPath, attributes: AttributeUpdate) -> Result<Entry, Error> {
         let options = ChangeOptions {
             attributes,
             ..ChangeOptions::default()
         };
-        let answer = self.send_edit(path, action, options).await;
+        let answer = self.send_edit(path, EditAction::UpdateTarget, options).await;
         answer.and_then(entry).context(|| format!("cannot change {path}"))
     }
 }
@@ -139,7 +134,7 @@ impl At {
         let answer = self.query(path, filter, MetadataRead::Open { session }).await;
         let opened = unpack!(answer, Response::Opened { metadata, located, handle } => (metadata, located, handle));
         let (metadata, located, handle) = opened.context(what)?;
-        Ok((FileReader::new(&self.state, path, located, Some(handle)), *metadata))
+        Ok((FileReader::new(&self.state, path, located, handle), *metadata))
     }
 
     /// Returns the quotas that apply in the directory `path`.

@@ -1,8 +1,6 @@
 //! Owner, group and extended attributes.
 
-use gabion_protocol::messages::master::{
-    AttributeChange, AttributeFilter, AttributeUpdate, Attributes, EditAction, Entry,
-};
+use gabion_protocol::messages::master::{AttributeChange, AttributeFilter, AttributeUpdate, Attributes, Entry};
 use gabion_protocol::{FsPath, Ino};
 
 use crate::{Client, Error};
@@ -29,6 +27,6 @@ impl Client {
             changes: vec![change],
             ..AttributeUpdate::default()
         };
-        self.update_entry(path, EditAction::UpdateTarget, update).await
+        self.update_entry(path, update).await
     }
 }

@@ -20,7 +20,7 @@ pub use at::At;
 pub use copy::CopyOptions;
 pub use dir_options::DirOptions;
 pub use snapshots::snapshot_path;
-pub use symlinks::{LinkAttributes, LinkOptions};
+pub use symlinks::LinkOptions;
 pub use trash::Trashed;
 pub use tree::TreeCopier;
 pub use walk::Walk;

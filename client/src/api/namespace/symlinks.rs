@@ -4,9 +4,7 @@
 
 use gabion_protocol::FsPath;
 use gabion_protocol::limits::LINKS_MAX;
-use gabion_protocol::messages::master::{
-    AttributeChange, AttributeUpdate, ChangeOptions, EditAction, Entry, Query, Response,
-};
+use gabion_protocol::messages::master::{ChangeOptions, EditAction, Entry, Query, Response};
 use gabion_protocol::{ErrorCode, WireError};
 
 use crate::base::error::{Context as _, unexpected_from_master, unpack};
@@ -33,17 +31,6 @@ setters!(LinkOptions {
     /// Sets the modification time, milliseconds since 1970.
     modified_ms: i64 = Some(modified_ms);
 });
-
-/// Attributes to set on a symlink itself. `None` leaves a value as it is.
-#[derive(Debug, Clone, Default)]
-pub struct LinkAttributes {
-    /// Modification time, milliseconds since 1970.
-    pub modified_ms: Option<i64>,
-    /// Owner, a name or number; empty for none.
-    pub owner: Option<String>,
-    /// Group, a name or number; empty for none.
-    pub group: Option<String>,
-}
 
 impl Client {
     /// Returns a client whose changes follow no symlinks. Use it to change a tree in which others can write: resolve the
@@ -140,28 +127,5 @@ impl Client {
             "other clients keep creating and removing it",
         ))
         .context(what)
-    }
-
-    /// Changes modification time, owner and group of what is at `path` and returns its entry. A symlink at the end of
-    /// `path` is changed itself; [`Client::set_attributes`] and [`Client::change_attributes`] follow it.
-    ///
-    /// # Errors
-    /// [`ErrorCode::NotFound`] if there is nothing at `path`, [`ErrorCode::InvalidArgument`] for a name of an owner or
-    /// group that is not allowed, [`ErrorCode::ReadOnly`] in a snapshot, and any error of reaching the masters
-    /// ([`Error`]).
-    pub async fn set_link_attributes(&self, path: &FsPath, attributes: LinkAttributes) -> Result<Entry, Error> {
-        let LinkAttributes {
-            modified_ms,
-            owner,
-            group,
-        } = attributes;
-        let change = (owner.is_some() || group.is_some()).then_some(AttributeChange::Owner { owner, group });
-        let (mode, changes) = (None, Vec::from_iter(change));
-        let update = AttributeUpdate {
-            mode,
-            modified_ms,
-            changes,
-        };
-        self.update_entry(path, EditAction::Update, update).await
     }
 }

@@ -7,13 +7,13 @@ use gabion_protocol::messages::master::{Entry, FileHandle};
 use crate::data::state::ClientState;
 use crate::{ClusterId, Error, ErrorCode, FileReader, FsPath};
 
-type Bookmark = (ClusterId, FsPath, Entry, Option<FileHandle>);
+type Bookmark = (ClusterId, FsPath, Entry, FileHandle);
 
 impl FileReader {
     /// Returns a text for [`crate::Client::open_bookmark`]. It grants no access, and only the same release is sure to understand it.
     #[must_use]
     pub fn bookmark(&self) -> String {
-        let (cluster, handle) = (self.0.client.config.key.cluster, self.0.file.handle().cloned());
+        let (cluster, handle) = (self.0.client.config.key.cluster, self.0.file.handle.clone());
         let bookmark: Bookmark = (cluster, self.path().clone(), self.entry().clone(), handle);
         serde_json::to_string(&bookmark).expect("a bookmark has only texts and numbers")
     }

@@ -106,7 +106,7 @@ pub(super) async fn ask(
         limit,
         session,
     };
-    let handle = open.and_then(OpenReader::handle);
+    let handle = open.map(|file| &file.handle);
     let (base, below) = match handle {
         Some(handle) => (Some(handle.base), &handle.path),
         None => (None, path),
@@ -130,8 +130,8 @@ pub(super) async fn locate(
     limit: u32,
     fields: &QueryFields,
 ) -> Result<Located, WireError> {
-    let (located, handle) = ask(client, &file.path, Some(file), offset, limit, fields).await?;
-    file.located(handle);
+    let (located, _) = ask(client, &file.path, Some(file), offset, limit, fields).await?;
+    file.located();
     Ok(located)
 }
 

@@ -118,12 +118,7 @@ impl FileReader {
     }
 
     /// Opens a file whose entry is known, without a request. The first read locates its extents.
-    pub(crate) fn from_entry(
-        client: &Arc<ClientState>,
-        path: &FsPath,
-        entry: Entry,
-        handle: Option<FileHandle>,
-    ) -> Self {
+    pub(crate) fn from_entry(client: &Arc<ClientState>, path: &FsPath, entry: Entry, handle: FileHandle) -> Self {
         let located = Located {
             entry,
             extents: Vec::new(),
@@ -144,7 +139,7 @@ impl FileReader {
             session,
         };
         let answer = client.masters.query_from(Some(upload), query).await;
-        unpack!(answer, Response::LocatedFile { located, handle } => Self::new(client, &path, located, Some(handle)))
+        unpack!(answer, Response::LocatedFile { located, handle } => Self::new(client, &path, located, handle))
     }
 
     /// Opens a file only to list its replicas, whose health must then not depend on this client's network paths.
@@ -155,11 +150,11 @@ impl FileReader {
     async fn open_with(client: &Arc<ClientState>, path: &FsPath, fields: QueryFields) -> Result<Self, Error> {
         let asked = locate::ask(client, path, None, 0, PAGE, &fields).await;
         let (located, handle) = asked.context(|| format!("cannot open {path}"))?;
-        Ok(Self::with(client, path, located, Some(handle), fields))
+        Ok(Self::with(client, path, located, handle, fields))
     }
 
     /// Returns the reader of a file whose first extents the masters have returned.
-    pub(crate) fn new(client: &Arc<ClientState>, path: &FsPath, located: Located, handle: Option<FileHandle>) -> Self {
+    pub(crate) fn new(client: &Arc<ClientState>, path: &FsPath, located: Located, handle: FileHandle) -> Self {
         Self::with(client, path, located, handle, QueryFields::default())
     }
 
@@ -167,7 +162,7 @@ impl FileReader {
         client: &Arc<ClientState>,
         path: &FsPath,
         mut located: Located,
-        handle: Option<FileHandle>,
+        handle: FileHandle,
         fields: QueryFields,
     ) -> Self {
         let entry = located.entry.clone();
@@ -198,7 +193,7 @@ impl FileReader {
         let Shared { client, file, .. } = &*self.0;
         let located = self.locate(0, PAGE).await;
         let located = located.context(|| format!("cannot open {}", file.path))?;
-        let reader = Self::new(client, &file.path, located, file.handle().cloned());
+        let reader = Self::new(client, &file.path, located, file.handle.clone());
         *reader.0.cache_use.lock() = *self.0.cache_use.lock();
         Ok(reader)
     }

@@ -42,7 +42,7 @@ impl FileReader {
             return None;
         };
         let reader = |(path, answer)| match answer {
-            Ok(Response::LocatedFile { located, handle }) => Some(Self::new(client, path, located, Some(handle))),
+            Ok(Response::LocatedFile { located, handle }) => Some(Self::new(client, path, located, handle)),
             _ => None,
         };
         Some(paths.iter().zip(answers).map_while(reader).collect())

@@ -1,7 +1,7 @@
 //! The files that a client has open for reading, and what it needs to ask the masters for them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use gabion_protocol::messages::master::FileHandle;
@@ -16,22 +16,16 @@ pub(crate) struct OpenReader {
     /// The path by which it was opened. The file may have another one by now.
     pub(crate) path: FsPath,
     pub(crate) ino: Ino,
-    /// The handle by which the masters find the file, once they have returned one.
-    handle: OnceLock<FileHandle>,
+    /// The handle by which the masters find the file.
+    pub(crate) handle: FileHandle,
     /// When the masters were last asked for the file.
     located: Mutex<Instant>,
 }
 
 impl OpenReader {
-    /// Returns the handle by which the masters find the file, if they have returned one.
-    pub(crate) fn handle(&self) -> Option<&FileHandle> {
-        self.handle.get()
-    }
-
-    /// Records that the masters have been asked for the file, and the handle that they have returned.
-    pub(crate) fn located(&self, handle: FileHandle) {
+    /// Records that the masters have been asked for the file.
+    pub(crate) fn located(&self) {
         *self.located.lock() = Instant::now();
-        self.handle.get_or_init(|| handle);
     }
 
     /// Whether the masters have not been asked for the file for `time`.
@@ -52,14 +46,14 @@ struct Numbered {
 
 impl OpenReaders {
     /// Adds a file for which the masters were just asked, until [`Self::remove`] is called with it.
-    pub(crate) fn add(&self, path: &FsPath, ino: Ino, handle: Option<FileHandle>) -> Arc<OpenReader> {
+    pub(crate) fn add(&self, path: &FsPath, ino: Ino, handle: FileHandle) -> Arc<OpenReader> {
         let numbered = &mut *self.0.lock();
         numbered.next += 1;
         let file = Arc::new(OpenReader {
             number: numbered.next,
             path: path.clone(),
             ino,
-            handle: handle.map_or_else(OnceLock::new, OnceLock::from),
+            handle,
             located: Mutex::new(Instant::now()),
         });
         numbered.files.insert(file.number, Arc::downgrade(&file));

@@ -24,7 +24,7 @@ impl Changes<'_> {
         let path = in_snapshot(self.to, &FsPath::root())?;
         let shown = whole.or_else(|_| below(&info.path, path.as_str()))?;
         let base = info.end.root;
-        Ok(FileReader::new(&client.state, &shown, located, Some(FileHandle { base, path })).without_disk_cache())
+        Ok(FileReader::new(&client.state, &shown, located, FileHandle { base, path }).without_disk_cache())
     }
 }
 
