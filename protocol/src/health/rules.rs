@@ -86,7 +86,7 @@ pub fn findings_with(
 }
 
 /// Returns an overview with the findings that `status` alone shows, for those who can get no other: users without an
-/// operator's key, and operators of the first release's masters. Ages and the masters' thresholds are not known, so there
+/// operator's key. Ages and the masters' thresholds are not known, so there
 /// is no grace period, and space is not judged. `made_at_ms` is the wall clock.
 #[must_use]
 pub fn assess_status(status: Status, made_at_ms: i64) -> Overview {

@@ -74,7 +74,6 @@ impl PathMonitor {
                 BANDWIDTH_PERIOD
             })
             .await;
-            // A master of an older release has no rating.
             let works = self
                 .with_link(master, |meter| meter.rating())
                 .is_some_and(|link| link <= Link::Lossy);

@@ -119,7 +119,7 @@ pub(super) async fn list(context: &Context, list: ChunkList) -> Result<(), Failu
     output.flush()
 }
 
-/// Returns the files that lack a chunk. Chunks can also be listed with a client key and from older masters, but files cannot, so
+/// Returns the files that lack a chunk. Chunks can also be listed with a client key, but files cannot, so
 /// that is only a warning.
 async fn affected_files(context: &Context) -> Result<Option<Vec<MissingRecord>>, Failure> {
     match missing_files::find(context).await {

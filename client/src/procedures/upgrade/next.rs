@@ -145,7 +145,7 @@ fn chunkserver(server: &ServerProgram, status: &Status, overview: &Overview) -> 
     let info = status.servers.iter().find(|info| info.server == server.server);
     let finding = |code| overview.findings.iter().find(|finding| finding.code == code);
     let ignores_disks = finding(DISK_FAILED.code).is_some_and(|finding| finding.is_muted());
-    // FALLBACK for released masters, which report this only as a finding whose subjects read `NAME at ADDRESS`.
+    // The masters report this only as a finding, whose subjects read `NAME at ADDRESS`.
     let subject = format!("{} at ", server.name);
     let is_unreachable = finding(ADDRESS_UNREACHABLE.code)
         .is_some_and(|finding| !finding.is_muted() && finding.subjects.iter().any(|named| named.starts_with(&subject)));

@@ -11,7 +11,7 @@ use gabion_protocol::ids::ServerId;
 use gabion_protocol::keys::{Identity, hex};
 use gabion_protocol::limits::{DISKS_MAX, LEAVING_PAGE, MESSAGE_BYTES_MAX};
 use gabion_protocol::messages::encode;
-use gabion_protocol::messages::master::{DiskReport, DiskState, Order, Response, ServerDisks};
+use gabion_protocol::messages::master::{DiskReport, DiskState, Order, Response};
 use gabion_protocol::process::monotonic;
 
 use crate::server::shared::Master;
@@ -106,42 +106,21 @@ impl Master {
         Ok(Response::Done)
     }
 
-    /// Returns the state of every chunkserver's disks, for clients of earlier releases.
-    ///
-    /// # Errors
-    /// [`ErrorCode::LimitExceeded`] if that does not fit one message; or a redirect to the leader.
-    pub(in crate::server) async fn disk_status(&self) -> Result<Response, WireError> {
-        match self.disks_after(None).await? {
-            (servers, false) => Ok(Response::Disks(servers)),
-            (_, true) => {
-                let message = "this cluster has too many disks to list them in one message";
-                Err(WireError::new(ErrorCode::LimitExceeded, message)
-                    .help("upgrade this program; newer releases request the list in pages"))
-            }
-        }
-    }
-
     /// Returns the disks of the chunkservers after `after`, as many as fit one message.
     ///
     /// # Errors
     /// A redirect to the leader.
     pub(in crate::server) async fn disk_page(&self, after: Option<ServerId>) -> Result<Response, WireError> {
-        let (servers, more) = self.disks_after(after).await?;
-        Ok(Response::DiskPage { servers, more })
-    }
-
-    /// Returns a page of the chunkservers' disks, and whether more follow.
-    async fn disks_after(&self, after: Option<ServerId>) -> Result<(Vec<ServerDisks>, bool), WireError> {
         let (rows, disks, now) = (self.server_rows().await?, &self.memory.servers.disks, monotonic());
         let (mut page, mut bytes) = (Vec::new(), 0);
         for (server, row) in rows.list.iter().filter(|(id, row)| Some(*id) > after && !row.retired) {
             let shown = disks.shown(*server, row.name.clone(), row.incarnation, now);
             bytes += encode(&shown).len();
             if bytes > PAGE_BYTES_MAX && !page.is_empty() {
-                return Ok((page, true));
+                return Ok(Response::DiskPage { servers: page, more: true });
             }
             page.push(shown);
         }
-        Ok((page, false))
+        Ok(Response::DiskPage { servers: page, more: false })
     }
 }

@@ -83,7 +83,6 @@ impl Master {
             Admin::ScrubStatus => self.scrub_status().await,
             Admin::InventoryStatus => self.inventories().await.map(Response::Inventories),
             Admin::AcceptUnknown { server } => self.accept_unknown(server).await,
-            Admin::DiskStatus => self.disk_status().await,
             Admin::DiskPage { after } => self.disk_page(after).await,
             Admin::InspectChunk { chunk } => self.inspect_chunk(chunk).await,
             Admin::RepairChunk { chunk } => self.repair_chunk(chunk).await,

@@ -176,7 +176,7 @@ fn describe(admin: &Admin, servers: &ServerRows) -> Option<String> {
         | Admin::SetTls { .. }
         | Admin::ScrubStatus
         | Admin::InventoryStatus
-        | Admin::DiskStatus
+        | Admin::Retired9(_)
         | Admin::DiskPage { .. }
         | Admin::InspectChunk { .. }
         | Admin::LookUpChunks { .. }

@@ -152,7 +152,7 @@ fn requests(session: SessionId) -> Vec<(Needs, Call)> {
         OtherRole: Chunkserver(ChunkserverCall::Traffic(TrafficReport { server, incarnation, read_bytes: 0, written_bytes: 0 })),
     };
     all.extend(reports.into_iter().map(|(needs, report)| (needs, Call::Chunkserver(report))));
-    let admins = samples! { Admin:
+    let admins = samples! { Admin without Retired9:
         OtherRole: MarkHash,
         OtherRole: Nonce,
         OtherRole: AddMaster { id: MasterId(9), raft_address: String::new(), client_address: String::new(), replaces: None },
@@ -163,7 +163,6 @@ fn requests(session: SessionId) -> Vec<(Needs, Call)> {
         OtherRole: ScrubStatus,
         OtherRole: InventoryStatus,
         OtherRole: AcceptUnknown { server },
-        OtherRole: DiskStatus,
         OtherRole: DiskPage { after: None },
         OtherRole: InspectChunk { chunk },
         OtherRole: RepairChunk { chunk },

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use futures_util::FutureExt as _;
-use gabion_protocol::ErrorCode;
 use gabion_protocol::ids::*;
 use gabion_protocol::inventory::Bucket;
 use gabion_protocol::keys::{Identity, Role, Ticket};
@@ -221,8 +220,6 @@ async fn more_disks_than_fit_a_message_are_listed_in_pages() {
             .unwrap();
     }
     let mut operator = cluster.operator().await;
-    let refused = operator.peer.ask(&Call::Admin(Admin::DiskStatus)).await;
-    assert_eq!(refused.unwrap_err().code, ErrorCode::LimitExceeded);
     let (mut pages, mut after) = (Vec::new(), None);
     for _ in 0..3 {
         let answer = operator.peer.ask(&Call::Admin(Admin::DiskPage { after })).await;

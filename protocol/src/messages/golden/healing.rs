@@ -237,7 +237,6 @@ pub(super) fn disk_requests() -> Vec<master::Call> {
     };
     vec![
         Call::Chunkserver(master::ChunkserverCall::Disks(Box::new(report))),
-        Call::Admin(Admin::DiskStatus),
         Call::Admin(Admin::InspectChunk { chunk }),
         Call::Admin(Admin::RepairChunk { chunk }),
     ]
@@ -291,7 +290,7 @@ pub(super) fn disk_responses() -> Vec<master::Response> {
         age_ms: Some(7),
         disks: disks(),
     };
-    vec![Response::Disks(vec![server]), Response::ChunkReport(Box::new(report))]
+    vec![Response::DiskPage { servers: vec![server], more: false }, Response::ChunkReport(Box::new(report))]
 }
 
 pub(super) fn drained_requests() -> Vec<master::Call> {
@@ -323,7 +322,7 @@ pub(super) fn drained_responses() -> Vec<master::Response> {
         leader: MasterId(1),
     };
     let orders = vec![order];
-    vec![Response::DiskAnswer { epoch, orders }, Response::Disks(vec![server])]
+    vec![Response::DiskAnswer { epoch, orders }, Response::DiskPage { servers: vec![server], more: false }]
 }
 
 /// A steady heartbeat and the report after it, with the numbers of a server of a million copies: what an idle server

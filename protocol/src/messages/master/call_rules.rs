@@ -114,7 +114,7 @@ fn admin_rules(admin: &Admin) -> CallRules {
     let repeatable = once.repeatable();
     match admin {
         // These only read, or are numbered by their sender, or have the same result when they are done twice.
-        Is::StartScrub { .. } | Is::ScrubStatus | Is::InventoryStatus | Is::AcceptUnknown { .. } | Is::DiskStatus
+        Is::StartScrub { .. } | Is::ScrubStatus | Is::InventoryStatus | Is::AcceptUnknown { .. }
         | Is::InspectChunk { .. } | Is::RepairChunk { .. } | Is::UpgradeStatus | Is::FinishUpgrade { .. }
         | Is::Nonce | Is::DiskPage { .. } | Is::LookUpChunks { .. } | Is::LookUpInode { .. } | Is::Settings { .. } | Is::Keys(_)
         | Is::Audit(_) | Is::TlsStatus | Is::SetTls { .. } | Is::Storage(_) | Is::Shares(_) | Is::Space(_) | Is::Roots(_)

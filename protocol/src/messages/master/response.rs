@@ -214,8 +214,8 @@ pub enum Response {
     },
     /// The inventory of each chunkserver as the leader knows it.
     Inventories(Vec<ServerInventory>),
-    /// The disks of each chunkserver.
-    Disks(Vec<ServerDisks>),
+    #[doc(hidden)]
+    Retired34(Retired),
     /// A chunk with all that is known of its replicas.
     ChunkReport(Box<ChunkReport>),
     /// How full the chunkservers are, and which replicas balance would move.

@@ -111,12 +111,13 @@ impl Holder {
 /// The lines also become a `match` without a wildcard, and their variants are counted against those that the decoder knows.
 #[macro_export]
 macro_rules! samples {
-    ($type:ident: $($needs:ident: $variant:ident $({ $($named:tt)* })? $(( $($unnamed:tt)* ))?,)+) => {{
+    ($type:ident $(without $retired:ident)?: $($needs:ident: $variant:ident $({ $($named:tt)* })? $(( $($unnamed:tt)* ))?,)+) => {{
         #[allow(unreachable_patterns, reason = "a variant may have several samples")]
         let _every_variant_has_a_sample = |value: &$type| match value {
             $($type::$variant { .. } => (),)+
+            $($type::$retired(_) => (),)?
         };
-        let names = std::collections::BTreeSet::from([$(stringify!($variant)),+]);
+        let names = std::collections::BTreeSet::from([$(stringify!($variant),)+ $(stringify!($retired))?]);
         assert_eq!(names.len(), $crate::access::variants::<$type>());
         vec![$((
             $crate::access::Needs::$needs,

@@ -54,8 +54,8 @@ pub enum Admin {
         /// The chunkserver.
         server: ServerId,
     },
-    /// Reads the state of the chunkservers' disks. Answer: `Response::Disks`.
-    DiskStatus,
+    #[doc(hidden)]
+    Retired9(crate::messages::Retired),
     /// Reads a chunk with all that is known of its replicas. Answer: `Response::ChunkReport`.
     InspectChunk {
         /// The chunk.
@@ -68,7 +68,7 @@ pub enum Admin {
         chunk: ChunkId,
     },
     /// Drains a disk of a chunkserver, or lets it serve again. The leader repeats the order for a minute, or until the
-    /// server has carried it out, which `DiskStatus` shows. Answer: `Response::Done`.
+    /// server has carried it out, which `DiskPage` shows. Answer: `Response::Done`.
     DrainDisk {
         /// The chunkserver.
         server: ServerId,
@@ -157,7 +157,7 @@ pub enum Admin {
     Holders(crate::messages::master::HolderRequest),
     /// A request about erasure coding. Answer: `Response::Erasure`.
     Erasure(crate::messages::master::ErasureRequest),
-    /// Reads a page of what [`Self::DiskStatus`] reads. Answer: `Response::DiskPage`.
+    /// Reads the state of some chunkservers' disks. Answer: `Response::DiskPage`.
     DiskPage {
         /// The chunkserver after which the page begins; `None` for the first page.
         after: Option<ServerId>,
@@ -220,7 +220,7 @@ impl Admin {
             Self::Audit(_)
             | Self::ScrubStatus
             | Self::InventoryStatus
-            | Self::DiskStatus
+            | Self::Retired9(_)
             | Self::DiskPage { .. }
             | Self::InspectChunk { .. }
             | Self::LookUpChunks { .. }

@@ -97,6 +97,6 @@ pub enum Receipt {
     None,
     /// The delivery with this id has arrived.
     Id(u64),
-    /// Any earlier delivery counts as received. This stands in for the requests of older releases, which carry no receipt.
+    /// Any earlier delivery counts as received. This stands in for the separate polls of 0.4.0, which carry no receipt.
     Any,
 }
