@@ -91,7 +91,10 @@ fn covers<T: serde::Serialize>(samples: &[T], last: u8) {
 /// As [`covers`], for an enum whose `retired` variants have no values. It ignores samples of variants after `last`.
 fn covers_except<T: serde::Serialize>(samples: &[T], last: u8, retired: &[u8]) {
     for variant in (0..=last).filter(|variant| !retired.contains(variant)) {
-        assert!(samples.iter().any(|sample| encode(sample)[0] == variant), "variant {variant} has no golden bytes");
+        assert!(
+            samples.iter().any(|sample| encode(sample)[0] == variant),
+            "variant {variant} has no golden bytes"
+        );
     }
 }
 
@@ -121,7 +124,11 @@ fn golden_messages() {
         master::Call::Admin(admin) => Some(admin),
         _ => None,
     });
-    covers_except(&[admins(), later_admins.collect(), upgrades::admins()].concat(), 14, &[9]);
+    covers_except(
+        &[admins(), later_admins.collect(), upgrades::admins()].concat(),
+        14,
+        &[9],
+    );
     covers_except(&master_responses(), 17, &[1, 7]);
     covers(&data_requests(), 4);
     covers(&data_responses(), 4);

@@ -111,6 +111,16 @@ fn quoted_identifiers_and_paths_exist() {
 }
 
 #[test]
+fn the_names_in_the_manual_of_the_previous_release_still_exist() {
+    let (_title, names) = include_str!("../releases/programs/names.md")
+        .split_once('\n')
+        .expect("the list has a title");
+    let sources = Sources::read();
+    let gone = Vec::from_iter(words(names).filter(|name| !sources.words.contains(*name)));
+    assert!(gone.is_empty(), "programs for 0.4.0 may use {gone:?}");
+}
+
+#[test]
 fn an_outdated_name_is_noticed() {
     let page = "`Client::connect`, `Client::conjure`, `no_such_name`, `master/src/lib.rs` and `master/src/gone.rs`";
     let sources = Sources::read();

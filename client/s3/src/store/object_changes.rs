@@ -50,7 +50,7 @@ pub(crate) async fn update(object: &Object, changes: Vec<AttributeChange>) -> S3
     for _ in 0..ATTEMPTS_MAX {
         let found = object.require_inspected().await?;
         let changed = if has_other_names(&found) {
-            let (place, _) = place(object).await?;
+            let place = place(object).await?;
             Box::pin(separate(object, &found, &place, &changes)).await
         } else {
             // The changes depend on nothing that was read. A link that is created meanwhile counts as created after them.

@@ -117,10 +117,16 @@ impl Master {
             let shown = disks.shown(*server, row.name.clone(), row.incarnation, now);
             bytes += encode(&shown).len();
             if bytes > PAGE_BYTES_MAX && !page.is_empty() {
-                return Ok(Response::DiskPage { servers: page, more: true });
+                return Ok(Response::DiskPage {
+                    servers: page,
+                    more: true,
+                });
             }
             page.push(shown);
         }
-        Ok(Response::DiskPage { servers: page, more: false })
+        Ok(Response::DiskPage {
+            servers: page,
+            more: false,
+        })
     }
 }

@@ -290,7 +290,13 @@ pub(super) fn disk_responses() -> Vec<master::Response> {
         age_ms: Some(7),
         disks: disks(),
     };
-    vec![Response::DiskPage { servers: vec![server], more: false }, Response::ChunkReport(Box::new(report))]
+    vec![
+        Response::DiskPage {
+            servers: vec![server],
+            more: false,
+        },
+        Response::ChunkReport(Box::new(report)),
+    ]
 }
 
 pub(super) fn drained_requests() -> Vec<master::Call> {
@@ -322,7 +328,13 @@ pub(super) fn drained_responses() -> Vec<master::Response> {
         leader: MasterId(1),
     };
     let orders = vec![order];
-    vec![Response::DiskAnswer { epoch, orders }, Response::DiskPage { servers: vec![server], more: false }]
+    vec![
+        Response::DiskAnswer { epoch, orders },
+        Response::DiskPage {
+            servers: vec![server],
+            more: false,
+        },
+    ]
 }
 
 /// A steady heartbeat and the report after it, with the numbers of a server of a million copies: what an idle server

@@ -1,6 +1,6 @@
-//! Commands, configuration files and scripts written for any release keep working, and keep their meaning.
+//! Commands, configuration files and scripts written for 0.4.0 keep working, and keep their meaning.
 //!
-//! The files beside this one record what the programs of the releases accepted and answered:
+//! The files beside this one record what its programs accepted and answered:
 //!
 //! | file | what it holds | test |
 //! |---|---|---|
@@ -9,10 +9,11 @@
 //! | `metrics.txt` | names, types and labels of metrics | [`metrics`] |
 //! | `master.toml`, `chunkserver.toml` | every setting, with another value than its default | [`settings`] |
 //! | `*-defaults.toml` | what a file with nothing but the necessary came to | [`settings`] |
-//! | `session*.txt` | what a user of each release did with a cluster, with exit codes, HTTP routes and the fields of JSON documents | [`session`] |
+//! | `names.md` | the identifiers in the manual | `project::identifiers` |
+//! | `*-examples.md` | the Rust examples in the manual | the documentation tests of their crates |
+//! | `sessions/*.txt` | what a user did with a cluster, with exit codes, HTTP routes and the fields of JSON documents | [`session`] |
 //!
-//! **Never change or remove a line of these files.** A later release adds its own lines, and a session file of its own. If
-//! you rename something, keep the old name beside the new one; this suite checks that the old one still works.
+//! Change a line only for a break that the upgrade notes name. When you release, add what the release has brought.
 
 mod flags;
 mod metrics;

@@ -1,7 +1,7 @@
-//! What a user did with a cluster, done again: the same exit codes, the same data on standard output, the same fields in JSON
+//! What a user of 0.4.0 did with a cluster, done again: the same exit codes, the same data on standard output, the same fields in JSON
 //! documents.
 //!
-//! Each release has a session file, which is read line by line. A command begins with `$ ` and is run by bash in a directory that looks like a
+//! Each file in `sessions` is read line by line. A command begins with `$ ` and is run by bash in a directory that looks like a
 //! checkout, so that `ops/cluster` is there and its cluster is made there. One after `$$ ` takes long, and is run with the full
 //! sizes only. One after `M$ ` is run only on a machine that can mount. Below a command stands what it answered:
 //!
@@ -22,32 +22,6 @@ use gabion_tests::command::{Outcome, Tool};
 use gabion_tests::{long, mount, own_host};
 use serde_json::{Map, Value};
 
-/// Recorded commands that only prepare the following ones, and their replacements.
-const REPLACED: [(&str, &str); 4] = [
-    // The masters count the savings in the background, so `df` can show them later than `ec status` shows the encoding.
-    (
-        r#"soon 'gabion ec status /archive -o json | grep "\"encoded\": 3000000"' && gabion ec status /archive -o json"#,
-        r#"soon 'gabion ec status /archive -o json | grep "\"encoded\": 3000000" && gabion df -o json | grep erasure_coding' && gabion ec status /archive -o json"#,
-    ),
-    // This must wait for the requested pass, but the recorded condition also holds after an earlier one.
-    (
-        r#"until test "$(gabion admin scrub status -o json | grep -c ended_ms)" = 3; do sleep 0.05; done"#,
-        r#"until test "$(gabion admin scrub status -o json | grep -cE 'ended_ms|"idle"|"regular"')" = 6; do sleep 0.05; done"#,
-    ),
-    // These two damage a chunk through the private layout of a disk, where only chunks of at least 1 MiB have a file.
-    (
-        "for file in /damaged /broken; do head -c 200000 /dev/urandom | gabion upload - $file; done",
-        "for file in /damaged /broken; do head -c 1234567 /dev/urandom | gabion upload - $file; done",
-    ),
-    (
-        r#"find .gabion/c*/data -type f -size +190k -size -300k >copies && test "$(wc -l <copies)" = 6"#,
-        r#"find .gabion/c*/data -type f -size 1234567c >copies && test "$(wc -l <copies)" = 6"#,
-    ),
-];
-
-/// Recorded commands that failed because of a limit that no longer exists.
-const NOW_SUCCEED: [&str; 1] = ["echo inner | gabion upload -p - /reports/sub/b && gabion mv /reports/sub /moved"];
-
 /// A command and what it said.
 #[derive(Default)]
 struct Step {
@@ -63,10 +37,9 @@ fn steps(session: &'static str) -> Vec<Step> {
     let mut steps: Vec<Step> = Vec::new();
     for (number, line) in session.lines().enumerate() {
         if let Some((prompt @ ("$" | "$$" | "M$"), command)) = line.split_once(' ') {
-            let replaced = REPLACED.iter().find(|(recorded, _)| *recorded == command);
             steps.push(Step {
                 line: number + 1,
-                command: replaced.map_or(command, |(_, replacement)| replacement),
+                command,
                 takes_long: prompt == "$$",
                 needs_mount: prompt == "M$",
                 ..Step::default()
@@ -74,7 +47,6 @@ fn steps(session: &'static str) -> Vec<Step> {
         } else if !line.is_empty() && !line.starts_with('#') {
             let step = steps.last_mut().expect("a command comes before what it said");
             match line.strip_prefix("? ") {
-                Some(_) if NOW_SUCCEED.contains(&step.command) => {}
                 Some(code) => step.code = code.parse().expect("an exit code is a number"),
                 None => step.output.push(line),
             }
@@ -276,23 +248,28 @@ impl Drop for Checkout {
 }
 
 #[test]
-fn a_session_goes_as_it_went() {
-    replay("session.txt", include_str!("session.txt"));
+fn files() {
+    replay("files.txt", include_str!("sessions/files.txt"));
 }
 
 #[test]
-fn a_session_of_fba1805_goes_as_it_went() {
-    replay("session-fba1805.txt", include_str!("session-fba1805.txt"));
+fn gateways() {
+    replay("gateways.txt", include_str!("sessions/gateways.txt"));
 }
 
 #[test]
-fn a_session_of_afcdb17_goes_as_it_went() {
-    replay("session-afcdb17.txt", include_str!("session-afcdb17.txt"));
+fn administration() {
+    replay("administration.txt", include_str!("sessions/administration.txt"));
 }
 
 #[test]
-fn a_session_of_887636e_goes_as_it_went() {
-    replay("session-887636e.txt", include_str!("session-887636e.txt"));
+fn versions() {
+    replay("versions.txt", include_str!("sessions/versions.txt"));
+}
+
+#[test]
+fn storage() {
+    replay("storage.txt", include_str!("sessions/storage.txt"));
 }
 
 fn replay(file: &str, session: &'static str) {

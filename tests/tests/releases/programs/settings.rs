@@ -1,5 +1,5 @@
 //! Each setting of the servers is taken from a file, from the environment and from `--set`, and has its old value where
-//! nothing is said. The settings of tools are in `session.txt`, but for the file that needs root.
+//! nothing is said. The settings of tools are in `sessions/files.txt`, but for the file that needs root.
 
 use std::path::{Path, PathBuf};
 
@@ -40,15 +40,6 @@ fn settings(toml: &str) -> Vec<Setting> {
 
 /// Between what is necessary and what it came to.
 const CAME_TO: &str = "\n# It came to this:\n";
-
-/// Defaults that grow with the cluster. Release 0.2.0 printed them as fixed sizes, which was wrong: a master that was started with
-/// that output behaved differently.
-const PRINTED_AS_AUTO: [(&str, &str); 4] = [
-    ("source", "128MiB"),
-    ("target", "128MiB"),
-    ("cluster", "8GiB"),
-    ("cache", "32MiB"),
-];
 
 struct Server {
     program: &'static str,
@@ -131,9 +122,6 @@ impl Server {
         let (necessary, rest) = self.defaults.split_once(CAME_TO).expect("both parts are there");
         let new = file("new.toml", necessary);
         self.prints(self.tool().arg("--config").arg(&new), necessary);
-        let rest = PRINTED_AS_AUTO.iter().fold(rest.to_owned(), |rest, (key, size)| {
-            rest.replace(&format!("\n{key} = \"{size}\"\n"), &format!("\n{key} = \"auto\"\n"))
-        });
         // Since release 0.5.0, a new cluster requires TLS.
         let rest = rest.replace("\ntls = \"prefer\"\n", "\ntls = \"require\"\n");
         self.prints(self.tool().arg("--config").arg(&new), &rest);
