@@ -9,53 +9,32 @@ use crate::path::FsPath;
 use crate::token::{Grant, Mode, Token};
 use proptest::prelude::*;
 
-mod access;
-mod addresses;
-mod balance;
+mod admin;
 mod batches;
-mod busy_disks;
-mod channel;
-mod chunks;
-mod classes;
-mod conditions;
-mod encryption;
 mod envelope;
-mod erasure;
 mod files;
-mod healing;
-mod health;
-mod kubernetes;
-mod large_fleets;
-mod leases;
-mod locks;
 mod masters;
-mod mirrors;
-mod posix;
-mod recovery;
-mod roots;
-mod salvage;
+mod mounts;
 pub(super) mod samples;
-mod schedules;
+mod security;
+mod servers;
 mod sessions;
-mod settings;
-mod shares;
-mod space;
-mod tls;
-mod upgrades;
-mod versions;
-mod write_back;
 
-use balance::{balance, balance_ops};
-use chunks::{data_requests, data_responses, from_server, to_server};
-use conditions::{condition_ops, conditions};
+use admin::balance::{balance, balance_ops};
+use admin::*;
 use files::changes::{change_ops, change_requests, change_responses};
 use files::*;
-use healing::{
+use masters::{admins, master_requests, master_responses, ops, queries, status};
+use mounts::*;
+use samples::*;
+use security::*;
+use servers::chunks::{data_requests, data_responses, from_server, to_server};
+use servers::conditions::{condition_ops, conditions};
+use servers::healing::{
     disk_requests, disk_responses, drained_requests, drained_responses, inventory_requests, inventory_responses,
     repair, scrub_requests, scrub_responses,
 };
-use masters::{admins, master_requests, master_responses, ops, queries, status};
-use samples::*;
+use servers::*;
 
 /// Every sample as a line, and a check that each survives decoding.
 fn lines<T>(family: &str, samples: &[T]) -> Vec<String>

@@ -1,0 +1,58 @@
+//! The queries of mirrors. Their commands are frozen with the masters' log.
+
+use crate::messages::golden::*;
+
+#[rustfmt::skip]
+pub(crate) fn mirrors() -> Vec<String> {
+    use master::mirrors::{ChangePage, ContentChange, ContentEnd, Cursor, MirrorAnswer, MirrorEnd, MirrorQuery, MirrorSnapshot, Span, TreeChange};
+    let (end, path) = (MirrorEnd { root: Ino(4), id: 7 }, || FsPath::parse("/a").unwrap());
+    let to = MirrorSnapshot { name: "s".to_owned(), revision: 300, created_ms: 7, totals: [1, 2, 3] };
+    let (after, session) = (|| Some(Cursor { path: path(), offset: None }), decode(&[1, 2]).unwrap());
+    let queries = [MirrorQuery::List { after: Some(end) }, MirrorQuery::Show(end), MirrorQuery::Changes { end, from: None, to, after: after(), session }];
+    let spans = vec![Span { offset: 2, length: 3, is_hole: true }];
+    let content = Some(ContentChange { former: Some(path()), spans, end: ContentEnd::Continues(7), located: None });
+    let page = ChangePage { changes: vec![TreeChange { path: path(), entry: None, content }], next: after(), servers: Vec::new() };
+    let mut all = lines("query", &queries.map(|query| master::Query::Mirror(Box::new(query))));
+    all.extend(lines("master response", &[MirrorAnswer::List(Vec::new()), MirrorAnswer::Changes(Box::new(page))].map(master::Response::Mirror)));
+    all
+}
+
+#[rustfmt::skip]
+pub(crate) fn recovery() -> Vec<String> {
+    use master::mirrors::{DamagePage, DamagedRange, Displacement, MirrorAnswer, MirrorCondition, MirrorEnd, MirrorQuery, MirrorSnapshot};
+    use master::{Query, Response, SnapshotAnswer, SnapshotQuery};
+    let (end, path) = (MirrorEnd { root: Ino(4), id: 7 }, || FsPath::parse("/a").unwrap());
+    let snapshot = MirrorSnapshot { name: "s".to_owned(), revision: 300, created_ms: 7, totals: [1, 2, 3] };
+    let (text, moved) = (|| Some("e".to_owned()), || Displacement { former: path(), current: FsPath::root() });
+    let condition = MirrorCondition::default().error(text()).are_both_writable(true).displacement(Some(moved())).peer_displacement(Some(moved())).allowed_key(text());
+    let range = DamagedRange { path: path(), file: Ino(5), offset: 6, length: 7, replicas: 3, chunk_bytes: 8, is_lost: true };
+    let queries = [
+        Query::Mirror(Box::new(MirrorQuery::Condition(end))),
+        Query::Mirror(Box::new(MirrorQuery::Damage { end, snapshot, after: Some((Ino(5), 6)) })),
+        Query::AboutSnapshots(SnapshotQuery::Displaced),
+    ];
+    let responses = [
+        Response::Mirror(MirrorAnswer::Condition(Box::new(condition))),
+        Response::Mirror(MirrorAnswer::Damage(DamagePage { ranges: vec![range], next: Some((Ino(5), 6)) })),
+        Response::AboutSnapshots(SnapshotAnswer::Displaced(vec![moved()])),
+    ];
+    [lines("query", &queries), lines("master response", &responses)].concat()
+}
+
+#[rustfmt::skip]
+pub(crate) fn takeover() -> Vec<String> {
+    use master::mirrors::{Gap, GuestS3Key, ItemKind, MirrorAnswer, MirrorCondition, MirrorEnd, MirrorQuery, MirrorSnapshot, Readiness, SealedPage};
+    let (end, name) = (MirrorEnd { root: Ino(4), id: 7 }, || "a".to_owned());
+    let snapshot = MirrorSnapshot { name: "s".to_owned(), revision: 300, created_ms: 7, totals: [1, 2, 3] };
+    let queries = [
+        MirrorQuery::Items { end, snapshot, after: Some((ItemKind::Quota, name())) }, MirrorQuery::Readiness(end), MirrorQuery::S3Keys { root: FsPath::root(), after: name() },
+    ];
+    let readiness = Readiness { keys: 1, s3_keys: 2, quotas: 3, schedules: 4, buckets: 5, gaps: vec![Gap::problem("A", "b")], more_gaps: 6 };
+    let condition = MirrorCondition::default().has_takeover(true).are_guests_waiting(true).are_guests_active(true).is_rehearsing(true);
+    let answers = [
+        MirrorAnswer::Items(SealedPage { nonce: [3; 12], bytes: vec![1] }, Some((ItemKind::Bucket, name()))), MirrorAnswer::Readiness(Box::new(readiness)),
+        MirrorAnswer::S3Keys(vec![GuestS3Key { name: name(), number: 300, text: crate::keys::Secret(vec![1]), buckets: Some(vec![name()]) }]),
+        MirrorAnswer::Condition(Box::new(condition)),
+    ];
+    [lines("query", &queries.map(|query| master::Query::Mirror(Box::new(query)))), lines("master response", &answers.map(master::Response::Mirror))].concat()
+}

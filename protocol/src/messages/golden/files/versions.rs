@@ -1,0 +1,68 @@
+//! Versions and Object Lock.
+
+use crate::messages::golden::*;
+
+#[rustfmt::skip]
+pub(crate) fn versions() -> Vec<String> {
+    use master::{
+        AttributeChange, DefaultRetention, EditAction, KeyQuery, ListedVersion, Metadata, MetadataRead, Query, Response,
+        Retention, RetentionMode, RetentionPeriod, VersionAction, VersionChange, VersionId, VersionInfo, VersionPage, VersionState, Versioning,
+    };
+    let retention = Some(Retention { mode: RetentionMode::Compliance, until_ms: 300 });
+    let default = |period| Some(DefaultRetention { mode: RetentionMode::Governance, period });
+    let changes = [
+        VersionChange::Enable, VersionChange::Suspend, VersionChange::ObjectLock(default(RetentionPeriod::Days(3))),
+        VersionChange::Retention { retention, bypass_governance: true }, VersionChange::LegalHold(true),
+    ];
+    let actions = [
+        VersionAction::Update(VersionId::Null), VersionAction::Delete { id: VersionId::Number(9), bypass_governance: true }, VersionAction::AddMarker,
+    ];
+    let states = [
+        VersionState::Directory(Versioning { is_suspended: false, has_object_lock: true, default_retention: default(RetentionPeriod::Years(2)) }),
+        VersionState::File(VersionInfo { number: 9, null_number: 8, created_ms: 3, is_old: true, retention, ..VersionInfo::default() }),
+    ];
+    let listed = ListedVersion { key: "a/".to_owned(), metadata: None, is_latest: true };
+    let page = VersionPage { versions: vec![listed], next: Some(master::version_position("a", 9)) };
+    let metadata = Box::new(Metadata { generation: 2, changed_ms: 3, ..Metadata::new(entry()) });
+    [
+        lines("attribute change", &changes.map(AttributeChange::Versions)),
+        lines("edit action", &actions.map(EditAction::Version)),
+        lines("version state", &states),
+        lines("metadata read", &[MetadataRead::Version { id: Some(VersionId::Null) }]),
+        lines("query", &[Query::Versions { path: path(), keys: KeyQuery::default() }]),
+        lines("master response", &[Response::Versions(page), Response::Version { path: path(), metadata }]),
+        lines("error code", &[ErrorCode::Retained, ErrorCode::Versioned]),
+    ].concat()
+}
+
+#[test]
+fn the_query_for_a_former_directory_keeps_its_bytes() {
+    use master::{KeptIn, Query};
+    for (kept_in, number) in [(KeptIn::Trash, 0), (KeptIn::Versions, 1)] {
+        let query = Query::FormerDirectory {
+            path: path(),
+            kept_in,
+            at_ms: 3,
+        };
+        assert_eq!(encode(&query), [31, 2, b'/', b'p', number, 6]);
+    }
+}
+
+#[test]
+fn the_requests_for_restores_keep_their_bytes() {
+    use master::{Query, VersionAction};
+    let query = Query::RemovedDirectories {
+        path: path(),
+        at_ms: 3,
+        after: None,
+    };
+    assert_eq!(encode(&query), [32, 2, b'/', b'p', 6, 0]);
+    let query = Query::TrashBelow {
+        path: path(),
+        after: Some((path(), 7)),
+    };
+    assert_eq!(encode(&query), [33, 2, b'/', b'p', 1, 2, b'/', b'p', 7]);
+    assert_eq!(encode(&VersionAction::RestorePart { source: Ino(9) }), [4, 9]);
+    assert_eq!(encode(&VersionAction::AddMarkerWithoutTrash), [5]);
+    assert_eq!(encode(&VersionAction::CheckRetention { until_ms: 3 }), [6, 6]);
+}
