@@ -33,10 +33,17 @@ use super::workers::health::replica_counts::ReplicaCounter;
 use super::workers::reclaim::memory::Reclaims;
 use super::workers::repair::memory::Repairs;
 use super::workers::space::memory::SpaceStatus;
+use crate::heartbeat_rows::HeartbeatRowsCache;
+use crate::replica_digests::ReplicaDigests;
 
 /// The memory of a master.
 #[derive(Debug, Default)]
 pub(crate) struct Memory {
+    // What follows the rows.
+    /// Digests of the replicas that each chunkserver should hold according to the rows.
+    pub(crate) replica_digests: Arc<ReplicaDigests>,
+    pub(crate) heartbeat_rows: Arc<HeartbeatRowsCache>,
+
     // What requests remember.
     pub(crate) servers: ServerMemory,
     pub(crate) keys: KeyMemory,

@@ -18,9 +18,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::access::Keys;
-use super::chunkservers::memory::ServerMemory;
-use super::chunkservers::memory::order_watch::OrderWatch;
-use super::leases::memory::Leases;
 use super::memory::Memory;
 use super::operators::encryption;
 use super::operators::http::{MasterSource, count_leader_changes};
@@ -28,13 +25,8 @@ use super::operators::{overview, tls};
 use super::paths::addresses::memory::Probes;
 use super::requests::listen;
 use super::shared::{Master, liveness_timeouts};
-use super::shares::log::EntryCosts;
 use super::workers;
-use super::workers::health::memory::HealthMemory;
-use super::workers::health::replica_counts::ReplicaCounter;
 use crate::config::Config;
-use crate::heartbeat_rows::HeartbeatRowsCache;
-use crate::replica_digests::ReplicaDigests;
 use gabion_raft::directory::DirectoryError;
 use gabion_raft::fleet::FleetMonitor;
 use gabion_raft::root_keys::Keyring;
@@ -81,19 +73,8 @@ fn raft_error(cause: &StartError) -> WireError {
     }
 }
 
-/// The state machine as Raft drives it, and what is kept in memory of its rows.
-#[derive(Debug)]
-struct Applier {
-    replica_digests: Arc<ReplicaDigests>,
-    heartbeat_rows: Arc<HeartbeatRowsCache>,
-    orders: Arc<OrderWatch>,
-    leases: Arc<Leases>,
-    replica_counts: Arc<ReplicaCounter>,
-    health: Arc<HealthMemory>,
-    entry_costs: Arc<EntryCosts>,
-}
-
-impl Machine for Applier {
+/// Raft drives the state machine, and keeps what is in memory of its rows up to date.
+impl Machine for Memory {
     fn apply(&self, batch: &mut Batch<'_>, at: LogAt, command: &[u8]) -> Result<Reply, RowsError> {
         let began = Instant::now();
         let reply = self.leases.apply(batch, at, command);
@@ -104,7 +85,7 @@ impl Machine for Applier {
 
     fn observe(&self, changes: &Changes, index: u64) {
         self.heartbeat_rows.observe(changes, index);
-        self.orders.observe(changes, index);
+        self.servers.orders.observe(changes, index);
         if self.replica_counts.observe(changes, index) {
             self.health.outdate_overview();
         }
@@ -121,7 +102,7 @@ impl Machine for Applier {
     fn snapshot_installed(&self) {
         self.replica_digests.forget();
         self.heartbeat_rows.forget();
-        self.orders.forget();
+        self.servers.orders.forget();
         self.replica_counts.outdate();
     }
 }
@@ -165,22 +146,17 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         tokio::net::TcpListener::from_std(client_listener).map_err(|cause| raft_error(&StartError::System(cause)))?;
     let http = HttpPort::open(&config.http_settings()).await?;
     let incarnation = Incarnation::random();
-    let replica_digests = Arc::<ReplicaDigests>::default();
-    let heartbeat_rows = Arc::<HeartbeatRowsCache>::default();
+    let memory = Arc::<Memory>::default();
     let keys = Keys {
         cluster: ring.cluster(),
         ring,
-        heartbeat_rows: Arc::clone(&heartbeat_rows),
+        heartbeat_rows: Arc::clone(&memory.heartbeat_rows),
     };
-    let orders = Arc::<OrderWatch>::default();
-    let leases = Arc::<Leases>::default();
-    let (replica_counts, health) = (Arc::<ReplicaCounter>::default(), Arc::<HealthMemory>::default());
     let fleet = Arc::new(FleetMonitor::new(liveness_timeouts(config)));
     let tls = tls::first_policy(&config.dir);
     // A master that joins a running cluster does not form one.
     let founders = config.members.iter().filter(|_| !config.join);
     let members = founders.map(|member| (member.id, member.node())).collect();
-    let entry_costs = Arc::new(EntryCosts::default());
     let raft = gabion_raft::start(RaftOptions {
         id: config.id,
         cluster: keys.cluster,
@@ -200,25 +176,17 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
             .map(|member| (member.id, member.raft.clone()))
             .collect(),
         profile: profile(config, disk_encryption),
-        machine: Arc::new(Applier {
-            replica_digests: Arc::clone(&replica_digests),
-            heartbeat_rows: Arc::clone(&heartbeat_rows),
-            orders: Arc::clone(&orders),
-            leases: Arc::clone(&leases),
-            replica_counts: Arc::clone(&replica_counts),
-            health: Arc::clone(&health),
-            entry_costs: Arc::clone(&entry_costs),
-        }),
+        machine: memory.clone(),
         fleet: Arc::clone(&fleet),
         tuning: tuning(config),
         reserve: config.reserve.map(|size| size.0),
     })
     .await
     .map_err(|cause| raft_error(&cause))?;
+    *memory.probes.lock() = Probes::new(monotonic());
     let master = Arc::new(Master {
         id: config.master_id(),
         keys,
-        boot: raft.boot(),
         incarnation,
         config: config.clone(),
         disk_encryption,
@@ -226,20 +194,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         tls,
         raft,
         fleet,
-        memory: Memory {
-            probes: Probes::new(monotonic()).into(),
-            servers: ServerMemory {
-                orders,
-                ..ServerMemory::default()
-            },
-            leases,
-            replica_counts,
-            health,
-            entry_costs,
-            ..Memory::default()
-        },
-        replica_digests,
-        heartbeat_rows,
+        memory,
         stopping: CancellationToken::new(),
         requests: TaskTracker::new(),
         connections: TaskTracker::new(),

@@ -22,8 +22,7 @@ use super::memory::Memory;
 use super::shares::log::{self, LogError};
 use super::shares::ticket::overloaded;
 use crate::config::Config;
-use crate::heartbeat_rows::{HeartbeatRows, HeartbeatRowsCache};
-use crate::replica_digests::ReplicaDigests;
+use crate::heartbeat_rows::HeartbeatRows;
 use crate::server_rows::ServerRows;
 use gabion_raft::blocking::blocking;
 use gabion_raft::fleet::{FleetMonitor, LivenessTimeouts};
@@ -41,8 +40,6 @@ const PROPOSE_MAX: Duration = Duration::from_secs(5);
 pub(super) struct Master {
     pub(super) id: MasterId,
     pub(super) keys: Keys,
-    /// Counts how often this master's directory was started.
-    pub(super) boot: u64,
     /// Identifies this run of the process.
     pub(super) incarnation: Incarnation,
     /// The configuration that this master was started with. Read settings that operators can change from [`Self::settings`].
@@ -55,10 +52,7 @@ pub(super) struct Master {
     pub(super) tls: TlsPolicy,
     pub(super) raft: RaftHandle,
     pub(super) fleet: Arc<FleetMonitor>,
-    pub(super) memory: Memory,
-    /// Digests of the replicas that each chunkserver should hold according to the rows.
-    pub(super) replica_digests: Arc<ReplicaDigests>,
-    pub(super) heartbeat_rows: Arc<HeartbeatRowsCache>,
+    pub(super) memory: Arc<Memory>,
     /// Cancelled when the master stops: it takes no new requests then.
     pub(super) stopping: CancellationToken,
     /// The tasks of requests under way.
@@ -199,7 +193,7 @@ impl Master {
 
     /// Returns the rows that answering a heartbeat needs, as [`Self::read_stale`] would find them.
     pub(super) async fn heartbeat_rows(&self) -> Result<Arc<HeartbeatRows>, WireError> {
-        if let Some(current) = self.heartbeat_rows.current() {
+        if let Some(current) = self.memory.heartbeat_rows.current() {
             return Ok(current);
         }
         Box::pin(self.copy_heartbeat_rows()).await
@@ -208,21 +202,21 @@ impl Master {
     async fn copy_heartbeat_rows(&self) -> Result<Arc<HeartbeatRows>, WireError> {
         // Later changes do not matter to this request. When many chunkservers register, each copy is outdated before it is
         // finished, and every waiting request would otherwise make one of its own.
-        let needed = self.heartbeat_rows.last_change();
-        let _turn = self.heartbeat_rows.copying.lock().await;
-        if let Some(copy) = self.heartbeat_rows.including(needed) {
+        let needed = self.memory.heartbeat_rows.last_change();
+        let _turn = self.memory.heartbeat_rows.copying.lock().await;
+        if let Some(copy) = self.memory.heartbeat_rows.including(needed) {
             return Ok(copy);
         }
         let view = self.raft.stale_view().await;
-        let servers = self.heartbeat_rows.current_servers();
+        let servers = self.memory.heartbeat_rows.current_servers();
         let copy = move |view: &View| Ok(HeartbeatRows::copy(view, view.applied_index()?, servers.clone())?);
-        Ok(self.heartbeat_rows.keep(read_view(view, copy).await?))
+        Ok(self.memory.heartbeat_rows.keep(read_view(view, copy).await?))
     }
 
     /// Returns the chunkservers as [`Self::read_stale`] would find them. Unless they have just changed, this reads no row and
     /// does not wait for the thread that applies the log.
     pub(super) async fn server_rows(&self) -> Result<Arc<ServerRows>, WireError> {
-        match self.heartbeat_rows.current_servers() {
+        match self.memory.heartbeat_rows.current_servers() {
             Some(current) => Ok(current),
             None => Ok(Arc::clone(&self.heartbeat_rows().await?.servers)),
         }

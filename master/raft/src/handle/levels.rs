@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use futures_util::future::join_all;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::ids::MasterId;
@@ -11,6 +12,8 @@ use tokio::time::timeout;
 
 use crate::handle::RaftHandle;
 use crate::handle::membership::MembershipError;
+use crate::network::connections::Purpose;
+use crate::network::wire::{Request, Response};
 use crate::types::MasterNode;
 
 /// Longest wait for one answer of a master that is to be added.
@@ -52,9 +55,10 @@ impl RaftHandle {
             if *id == self.id() {
                 return Some((MasterId(*id), links.own_program()));
             }
-            let program = match timeout(deadline, links.ask_program((*id, node))).await {
-                Ok(Ok(program)) => program,
-                Ok(Err(_)) | Err(_) => Program::from_level(links.last_level(*id)?),
+            let answer = links.ask((*id, node), Purpose::Control, &Request::Program, Bytes::new(), deadline);
+            let program = match timeout(deadline, answer).await {
+                Ok(Ok(Response::Program(program))) => program,
+                _ => Program::from_level(links.last_level(*id)?),
             };
             Some((MasterId(*id), program))
         });

@@ -17,8 +17,6 @@ pub struct Metrics {
     pub leader: Option<u64>,
     /// Index of the last log entry.
     pub last_log: u64,
-    /// Index of the last entry known to be on a majority.
-    pub committed: u64,
     /// Index of the last applied entry.
     pub applied: u64,
     /// Index of the last log entry that the newest snapshot covers.
@@ -35,6 +33,4 @@ pub struct Metrics {
     pub state_bytes: u64,
     /// Why a peer refuses this master's directory, if one does: the master must be replaced under a new id.
     pub refused: Option<String>,
-    /// Why Raft has stopped on this master, if it has: the process must then end.
-    pub failed: Option<String>,
 }

@@ -484,7 +484,6 @@ impl RaftHandle {
             },
             leader: watched.current_leader,
             last_log: watched.last_log_index.unwrap_or(0),
-            committed: watched.local_committed.map_or(0, |id| id.index),
             applied: watched.last_applied.map_or(0, |id| id.index),
             snapshot: watched.snapshot.map_or(0, |id| id.index),
             purged: watched.purged.map_or(0, |id| id.index),
@@ -498,7 +497,6 @@ impl RaftHandle {
             learners: nodes(members.non_write_voter_ids().collect()),
             state_bytes: self.0.machine.states.current().bytes(),
             refused: self.0.links.refused.lock().clone(),
-            failed: watched.running_state.err().map(|fatal| fatal.to_string()),
         }
     }
 

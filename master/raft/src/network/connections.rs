@@ -348,19 +348,6 @@ impl PeerConnections {
         Program::own(self.started.elapsed())
     }
 
-    /// Returns the program that a peer runs. The caller limits how long this takes.
-    pub(crate) async fn ask_program(self: &Arc<Self>, (id, node): (u64, &MasterNode)) -> Result<Program, WireError> {
-        let connection = self.connect(id, node, Purpose::Control).await?;
-        let answer = connection.call(Kind::RaftRequest, &Request::Program, Bytes::new(), Duration::MAX);
-        match answer.await? {
-            (Response::Program(program), _) => Ok(program),
-            _ => Err(WireError::new(
-                ErrorCode::Protocol,
-                format!("master {id} did not report its version"),
-            )),
-        }
-    }
-
     /// Makes `peer` appear to run a program that knows the feature level `level`. Only tests call this.
     pub(crate) fn pretend_level(&self, peer: u64, level: u32) {
         self.pretended_levels.lock().insert(peer, level);

@@ -244,7 +244,7 @@ impl Service {
                 Ok(self.links.acked_states.of(asker).into())
             }
             Request::Space => Ok(Response::Space(self.space.room())),
-            Request::HeartbeatView => Ok(Response::HeartbeatView(self.fleet.heartbeat_view(monotonic()))),
+            Request::HeartbeatView => Ok(Response::HeartbeatView(self.fleet.lock().heartbeat_view(monotonic()))),
             Request::Probe => Ok(Response::Probed),
             Request::TryAddress(address) => Ok(Response::TriedAddress(Attempt::at(&address).await)),
             Request::NetworkReport => {

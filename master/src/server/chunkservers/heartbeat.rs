@@ -97,9 +97,9 @@ impl Master {
         self.processes().registered(peer.incarnation, &subject);
         self.memory.probes.lock().servers.remove(&server);
         if boot_before.is_none() {
-            self.fleet.joined(server, monotonic());
+            self.fleet.lock().joined(server, monotonic());
         }
-        self.fleet.restarted(server, monotonic());
+        self.fleet.lock().restarted(server, monotonic());
         self.fleet.announce();
         if boot_before != Some(boot) {
             let verb = boot_before.map_or("joined", |_| "restarted");
@@ -136,7 +136,7 @@ impl Master {
         for _ in 0..WAITING_MAX.as_millis() / STILL_WAITING.as_millis() {
             match tokio::time::timeout(STILL_WAITING, &mut answering).await {
                 Ok(answer) => return answer,
-                Err(_) => self.fleet.record_waiting(server, incarnation, monotonic()),
+                Err(_) => self.fleet.lock().record_waiting(server, incarnation, monotonic()),
             }
         }
         answering.await
@@ -211,7 +211,7 @@ impl Master {
             return answer;
         }
         // An outdated time is harmless in an answer without an epoch, because a follower may lag too.
-        match self.heartbeat_rows.including(0) {
+        match self.memory.heartbeat_rows.including(0) {
             Some(outdated) => self.reply_as_of(&outdated, None, Vec::new()),
             None => self.heartbeat_reply(None, Vec::new()).await,
         }

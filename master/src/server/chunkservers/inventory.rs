@@ -61,10 +61,10 @@ impl Master {
             return Ok(Response::InventoryAnswer { epoch, list });
         };
         self.ensure_ids_unused().await?;
-        let (inventories, digests) = (&self.memory.servers.inventories, &self.replica_digests);
+        let (inventories, digests) = (&self.memory.servers.inventories, &self.memory.replica_digests);
         self.prepare_digests(server);
         if inventories.with(server, epoch.term, |tracker| tracker.loses_disk(report.complete)) {
-            self.fleet.restarted(server, monotonic());
+            self.fleet.lock().restarted(server, monotonic());
         }
         let stay = self.server_session(server, report.incarnation, epoch.term);
         let Some(stay) = stay.filter(|stay| received > stay.since) else {
@@ -119,7 +119,7 @@ impl Master {
     /// Has the replica digests of `server` computed from its rows, unless they are ready. One task scans the waiting servers in
     /// turn.
     pub(super) fn prepare_digests(&self, server: ServerId) {
-        if self.replica_digests.expected_replicas(server).is_some() {
+        if self.memory.replica_digests.expected_replicas(server).is_some() {
             return;
         }
         let inventories = &self.memory.servers.inventories;
@@ -127,7 +127,7 @@ impl Master {
         let Ok(turn) = Arc::clone(&inventories.walks).try_acquire_owned() else {
             return;
         };
-        let (digests, raft) = (Arc::clone(&self.replica_digests), self.raft.clone());
+        let (digests, raft) = (Arc::clone(&self.memory.replica_digests), self.raft.clone());
         let unscanned = Arc::clone(&inventories.unscanned);
         let next = move || unscanned.lock().pop_first();
         // A registered scan must end even if the request is cancelled, or the server would never get digests.
@@ -173,7 +173,7 @@ impl Master {
         }
         // Not before the missing replicas are logged: the listing verifies the others.
         if let Some((bucket, asked)) = listed {
-            self.replica_digests.listed(server, stay, bucket, asked);
+            self.memory.replica_digests.listed(server, stay, bucket, asked);
         }
         self.memory.repairs.wake();
         Ok(())

@@ -25,7 +25,8 @@ impl Worker for PauseWatch {
     const PACE: Pace = Pace::Every(AWAKE);
 
     async fn round(&mut self, master: &Master, _: &mut Round) -> Result<(), WireError> {
-        if let Some(paused) = master.fleet.awake(monotonic()) {
+        let paused = master.fleet.lock().detect_pause(monotonic());
+        if let Some(paused) = paused {
             tracing::warn!(?paused, "this process was paused");
         }
         Ok(())
@@ -42,7 +43,7 @@ impl Worker for PeerHeartbeats {
     async fn round(&mut self, master: &Master, _: &mut Round) -> Result<(), WireError> {
         if master.fleet.read(|fleet| fleet.needs_peer_views(monotonic())) {
             let (peer_views, voters) = master.raft.peer_views(ASK).await;
-            if master.fleet.merge_peer_views(peer_views, voters, monotonic()) {
+            if master.fleet.lock().merge_peer_views(peer_views, voters, monotonic()) {
                 master.memory.repairs.wake();
             }
         }

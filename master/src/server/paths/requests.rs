@@ -100,7 +100,7 @@ impl Master {
             return;
         }
         let route = self.memory.paths.route(|| client_host(peer));
-        let (rows, at) = (self.heartbeat_rows.current_servers(), self.fleet_now());
+        let (rows, at) = (self.memory.heartbeat_rows.current_servers(), self.fleet_now());
         let is_alive = |server| {
             let row = rows.as_ref().and_then(|rows| rows.get(server));
             row.is_some_and(|row| !row.retired && at.fleet.is_reachable(server, row.incarnation, at.now))

@@ -42,7 +42,7 @@ fn acceptor(master: &Arc<Master>) -> Acceptor {
     Acceptor {
         cluster: master.keys.cluster,
         identity: master.identity(),
-        boot: master.boot,
+        boot: master.raft.boot(),
         incarnation: master.incarnation,
         admit: Arc::new(admit),
         check: Some(Arc::new(move |identity| checking.check_not_revoked(identity))),

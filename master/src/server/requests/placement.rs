@@ -171,7 +171,7 @@ impl Master {
 
     /// Counts `chains` as load of their chunkservers until the next heartbeats, and returns them.
     fn record_placed_load(&self, chains: Vec<Vec<ServerId>>) -> Vec<Vec<ServerId>> {
-        chains.iter().for_each(|chain| self.fleet.placed(chain));
+        chains.iter().for_each(|chain| self.fleet.lock().placed(chain));
         chains
     }
 }

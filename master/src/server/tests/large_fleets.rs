@@ -24,9 +24,9 @@ async fn a_server_that_waits_for_a_slow_master_is_alive() {
     let mut server = FakeServer::register(&cluster, "one").await;
     server.beat().await.unwrap();
     // From the next tick on, no request gets the state time, as if the log were applied slowly.
-    let slow = master.heartbeat_rows.copying.lock().await;
+    let slow = master.memory.heartbeat_rows.copying.lock().await;
     let polling = Polling::until("state time has moved");
-    while master.heartbeat_rows.current().is_some() {
+    while master.memory.heartbeat_rows.current().is_some() {
         polling.pause().await;
     }
     server.beat.load.streams = 7;
@@ -70,9 +70,9 @@ async fn the_slow_leader_of_a_large_cluster_answers_without_taking_the_results()
         polling.pause().await;
     }
     // From the next tick on, no request gets the state time, as if the log were applied slowly.
-    let slow = master.heartbeat_rows.copying.lock().await;
+    let slow = master.memory.heartbeat_rows.copying.lock().await;
     let polling = Polling::until("state time has moved");
-    while master.heartbeat_rows.current().is_some() {
+    while master.memory.heartbeat_rows.current().is_some() {
         polling.pause().await;
     }
     assert!(!is_taken().await);
@@ -102,7 +102,7 @@ async fn requests_that_wait_for_the_server_table_share_one_copy_while_servers_re
         };
         master.propose(&command).await.unwrap();
     };
-    let turn = master.heartbeat_rows.copying.lock().await;
+    let turn = master.memory.heartbeat_rows.copying.lock().await;
     register(1).await;
     let (mut first, mut second) = (Box::pin(master.server_rows()), Box::pin(master.server_rows()));
     assert!((&mut first).now_or_never().is_none() && (&mut second).now_or_never().is_none());
@@ -174,7 +174,13 @@ async fn followers_keep_digests_only_in_a_large_cluster() {
         Call::Chunkserver(ChunkserverCall::Beat(server.beat.clone())),
     );
     let (id, incarnation) = (server.beat.server, server.beat.incarnation);
-    let has_digests = || follower.replica_digests.known(id, Bucket::new(0).unwrap()).is_some();
+    let has_digests = || {
+        follower
+            .memory
+            .replica_digests
+            .known(id, Bucket::new(0).unwrap())
+            .is_some()
+    };
     let polling = Polling::until("the follower has recorded a heartbeat");
     while follower.fleet.read(|fleet| fleet.seen(id, incarnation).is_none()) {
         server.peer.once(&beat).await.unwrap();

@@ -83,7 +83,10 @@ async fn a_broken_path_is_a_finding_only_between_running_servers_and_until_it_he
         };
         assert_eq!(found, ["PATH_BROKEN one and two"]);
         match restarts {
-            true => master.fleet.restarted(two, gabion_protocol::process::monotonic()),
+            true => master
+                .fleet
+                .lock()
+                .restarted(two, gabion_protocol::process::monotonic()),
             false => report(&mut servers[1].peer, two, Some(Fault::Interrupted)).await,
         }
         assert_eq!(findings(master).await, [""; 0]);

@@ -97,7 +97,7 @@ async fn lead_each_term(master: Arc<Master>) {
         if let Err(error) = master.refresh_settings(master.raft.stale_view().await).await {
             tracing::debug!(%error, "cannot read the cluster settings");
         }
-        master.fleet.lead(monotonic());
+        master.fleet.lock().lead(monotonic());
         tracing::info!(term, "became leader");
         // A leader that loses its majority keeps its workers. Their proposals fail until the majority is back.
         let deposed = leadership.wait_for(|later| later.leader != Some(master.id.0) || later.term != term);

@@ -260,7 +260,7 @@ async fn every_acknowledged_append_and_vote_is_synced() {
     assert_eq!(syncs(), before);
     log.truncate_after(Some(log_id(1, 1, 3))).await.unwrap();
     assert!(syncs() > before, "what was cut off could come back after a crash");
-    let stored = |log: &LogStore| log.database().current().db.get(keys::COMMITTED).unwrap();
+    let stored = |log: &LogStore| log.database().db.get(keys::COMMITTED).unwrap();
     assert_eq!(stored(&log), None, "nothing was written for it alone");
     log.blocking_append([command(1, 4)]).await.unwrap();
     let expected = codec::encode_log_id(Some(&log_id(1, 1, 3)));

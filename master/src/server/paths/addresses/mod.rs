@@ -58,7 +58,7 @@ impl Worker for ServerProbes {
     async fn round(&mut self, master: &Master, _: &mut Round) -> Result<(), WireError> {
         let mut servers = master.server_rows().await?.list.clone();
         let numbers: Vec<_> = servers.iter().map(|(id, _)| *id).collect();
-        master.fleet.set_registered(&numbers, monotonic());
+        master.fleet.lock().set_registered(&numbers, monotonic());
         let is_leading = is_leader(master);
         let probes_them = is_leading && master.settings().health.probe_addresses;
         servers.retain(|(_, row)| probes_them && !row.retired);
@@ -273,7 +273,7 @@ impl Master {
         if let Some(detours) = self.memory.paths.detours() {
             servers.extend(detours.cut_off());
         }
-        self.fleet.set_unreachable(servers);
+        self.fleet.lock().set_unreachable(servers);
     }
 
     /// Records the addresses that a chunkserver is configured with, and tells it whether it can be reached.

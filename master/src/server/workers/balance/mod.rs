@@ -95,7 +95,7 @@ pub(in crate::server) async fn propose_moves(
         tracing::debug!(chunk = %one.chunk, from = %one.from, to = %one.to, "moving a replica");
         // The budget of this source was charged for the move.
         master.memory.repairs.assign(one.chunk, one.to, one.from);
-        master.fleet.placed(&[one.to]);
+        master.fleet.lock().placed(&[one.to]);
     }
     master.ensure_ids_unused().await?;
     for command in batches(moves, REPAIR_BATCH_MAX, |moves| Command::MoveReplicas { moves }) {

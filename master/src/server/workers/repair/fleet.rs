@@ -26,7 +26,7 @@ impl Master {
             failed_disks.extend(seen.filter(|seen| seen.load.disks_failed > 0).map(|_| *id));
             let since = seen.map(|seen| seen.steady_since);
             let session = term.zip(since).map(|(term, since)| ServerSession { term, since });
-            let verified = session.map(|session| self.replica_digests.verified_replicas(*id, session));
+            let verified = session.map(|session| self.memory.replica_digests.verified_replicas(*id, session));
             servers.push(Server {
                 candidate: candidate(&heartbeats, entry, &rows, now),
                 health: heartbeats.health(*id, row.incarnation, now),

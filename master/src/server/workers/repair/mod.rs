@@ -184,7 +184,7 @@ async fn propose(master: &Master, term: u64, plan: Plan) -> Result<(), WireError
     }
     for add in &adds {
         tracing::debug!(chunk = %add.chunk, targets = ?add.targets, "adding a replica");
-        master.fleet.placed(&add.targets);
+        master.fleet.lock().placed(&add.targets);
     }
     for (chunk, server, _) in &give_ups {
         tracing::debug!(%chunk, %server, "abandoning an unfinished replica");
