@@ -4,11 +4,12 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use gabion_client::terminal::Columns;
-use gabion_client::{Client, Config, Identity, KeyChange, Right, Role};
+use gabion_client::{Client, Config, Right};
 use gabion_protocol::keys::RootKey;
 
 use crate::rates::{self, Rates};
 use crate::small::{self, Small};
+use crate::teams::Team;
 use crate::{meta, report};
 
 /// What is measured.
@@ -49,25 +50,14 @@ pub(crate) async fn run(client: &Client, arguments: &Grants) -> Result<Vec<Compa
         "--count must be at least 10, and --rounds at least 1"
     );
     let root = RootKey::load(&arguments.cluster.join("keys/root.key")).context("cannot issue the confined key")?;
-    let (full, mut confined) = (Config::discover()?, Config::discover()?);
-    confined.key = root.issue(&Identity {
-        role: Role::Client,
-        id: KEY.to_owned(),
-    });
-    let path = crate::files::own_path("grants")?;
-    let (names, operator) = (vec![KEY.to_owned()], client.operator());
+    let (full, path) = (Config::discover()?, crate::files::own_path("grants")?);
     client.create_dir_all(&path).await?;
-    let grant = KeyChange::Grant {
-        names: names.clone(),
-        path: path.clone(),
-        // The steps delete their files permanently.
-        right: Right::Manage,
-    };
-    operator.change_keys(grant, true).await?;
+    // The steps delete their files permanently.
+    let team = Team::grant(client, &root, KEY.to_owned(), path.clone(), Right::Manage).await?;
     let mut turn = 0;
     let run = async |side: usize| {
         turn += 1;
-        let (config, top) = ([&full, &confined][side], path.join(&turn.to_string())?);
+        let (config, top) = ([&full, &team.config][side], path.join(&turn.to_string())?);
         let (files, names) = (top.join("files")?, top.join("names")?);
         client.create_dir_all(&names).await?;
         let mut steps = small::steps(config, &files, &Small::of_count(arguments.count)).await?;
@@ -77,7 +67,7 @@ pub(crate) async fn run(client: &Client, arguments: &Grants) -> Result<Vec<Compa
     };
     let measured = report::interleave(arguments.rounds, run).await;
     client.delete_all(&path).await?;
-    operator.change_keys(KeyChange::Withdraw { names, path }, true).await?;
+    team.withdraw(client).await?;
     let [full, confined] = measured?;
     let steps = 0..full[0].len();
     Ok(steps.map(|step| compare(&full, &confined, step)).collect())
