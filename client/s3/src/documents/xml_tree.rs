@@ -89,6 +89,11 @@ impl Element {
         }
     }
 
+    /// Returns the text of the child `name`, with its spaces.
+    pub(crate) fn optional_text<'a>(&'a self, name: &'a str) -> S3Result<Option<&'a str>> {
+        self.optional(name)?.map(Self::text).transpose()
+    }
+
     /// Returns the text of the child `name` without the spaces around it, unless that is missing or empty.
     pub(crate) fn word<'a>(&'a self, name: &'a str) -> S3Result<Option<&'a str>> {
         let text = self.optional(name)?.map(Self::text).transpose()?;

@@ -119,8 +119,7 @@ fn is_header(field: &str) -> bool {
 /// Converts a `Tagging` document to the form that tags have in a header.
 fn encode_tags(document: &str) -> S3Result<String> {
     let tags = settings::tags(&Element::parse(document.as_bytes(), "Tagging")?)?;
-    let pairs = tags.into_iter().filter_map(|tag| tag.key.zip(tag.value));
     Ok(form_urlencoded::Serializer::new(String::new())
-        .extend_pairs(pairs)
+        .extend_pairs(tags)
         .finish())
 }

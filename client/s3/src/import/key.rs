@@ -88,15 +88,13 @@ pub(super) fn unlisted() -> Trouble {
 pub(super) fn conclude(import: &Import, key: &str, outcome: Outcome) -> Result<(), Failure> {
     match outcome {
         Ok(()) => {}
-        Err(Trouble::Changed) => import.report.add(
-            Finding::Omitted,
-            key,
-            "it keeps changing, or the source lists it and cannot find it",
-        ),
-        Err(Trouble::Refused(why)) => import.report.add(Finding::Omitted, key, &why),
+        Err(Trouble::Changed) => import
+            .report
+            .omit(key, "it keeps changing, or the source lists it and cannot find it"),
+        Err(Trouble::Refused(why)) => import.report.omit(key, &why),
         Err(Trouble::Blocked(why)) => match &mut *import.blocked.lock() {
             Some(blocked) => blocked.push(key.to_owned()),
-            None => import.report.add(Finding::Omitted, key, &why),
+            None => import.report.omit(key, &why),
         },
         Err(Trouble::Fatal(failure)) => return Err(failure),
     }
@@ -162,8 +160,7 @@ fn folder_history(import: &Import, key: &str, history: &[Listed]) -> Outcome<Vec
         ));
     }
     if history.len() > 1 {
-        import.report.add(
-            Finding::Omitted,
+        import.report.omit(
             key,
             "a key that ends in a slash keeps no old versions or delete markers",
         );
@@ -178,7 +175,7 @@ fn omit(import: &Import, object: &Object, version: &Listed, why: &str) {
         NULL if !import.source.is_versioned => why.to_owned(),
         id => format!("the version {id}: {why}"),
     };
-    import.report.add(Finding::Omitted, &object.key, &text);
+    import.report.omit(&object.key, &text);
 }
 
 /// Leaves those versions out of `history` that were imported, and have no copy any more.

@@ -92,6 +92,11 @@ impl Report {
         self.print(&line, &json!({"finding": word, "subject": subject, "text": text}));
     }
 
+    /// Tells that something about `subject` is not copied, or not as it is.
+    pub(super) fn omit(&self, subject: &str, text: &str) {
+        self.add(Finding::Omitted, subject, text);
+    }
+
     fn print(&self, line: &str, object: &serde_json::Value) {
         let mut output = self.output.lock();
         let Ok(open) = &mut *output else { return };

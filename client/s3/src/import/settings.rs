@@ -245,7 +245,7 @@ fn subject(name: &str) -> String {
 
 fn report(import: &Import, name: &str, outcome: Outcome) -> Outcome {
     match outcome {
-        Err(Trouble::Refused(why)) => import.report.add(Finding::Omitted, &subject(name), &why),
+        Err(Trouble::Refused(why)) => import.report.omit(&subject(name), &why),
         outcome => outcome?,
     }
     Ok(())
@@ -262,8 +262,7 @@ async fn read_versioning(import: &Import) -> Outcome<Option<Versioning>> {
     let is_foreign =
         |child: &&Element| child.name != "Status" && !matches!(child.text(), Ok("" | "Disabled" | "false"));
     for child in document.children().iter().filter(is_foreign) {
-        import.report.add(
-            Finding::Omitted,
+        import.report.omit(
             &subject("versioning"),
             &format!("Gabion does not support {}", child.name),
         );

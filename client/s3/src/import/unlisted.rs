@@ -9,7 +9,6 @@ use gabion_client::terminal::Failure;
 
 use super::context::Import;
 use super::key;
-use super::report::Finding;
 use super::trouble::{Outcome, Trouble};
 
 /// Returns the keys that the user has named with `--keys`.
@@ -46,7 +45,7 @@ pub(super) fn report_doubt(import: &Import, page_count: usize) {
     } else {
         return;
     };
-    import.report.add(Finding::Omitted, "the listing", doubt);
+    import.report.omit("the listing", doubt);
 }
 
 /// Returns the key for a `line` with a key, or with the path of an object's metadata in the bucket's directory on a drive of MinIO.

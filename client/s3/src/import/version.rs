@@ -104,9 +104,7 @@ async fn changeable(
 async fn expected(import: &Import, original: &Original, headers: &HeaderMap) -> Outcome<Expected> {
     let parts = import.source.parts(original).await?;
     let mut checksum = Checksum::from_headers(headers).unwrap_or_else(|error| {
-        import
-            .report
-            .add(Finding::Omitted, &original.key, error.message().unwrap_or_default());
+        import.report.omit(&original.key, error.message().unwrap_or_default());
         None
     });
     if let (Some(sum), Some((_, count))) = (&mut checksum, original.etag.split_once('-'))
@@ -163,25 +161,20 @@ fn report_losses(import: &Import, object: &Object, original: &Original, headers:
             .remark("the source encrypts them; in Gabion, that is up to the disks");
     }
     if headers.contains_key("x-amz-missing-meta") {
-        import.report.add(
-            Finding::Omitted,
-            &object.key,
-            "the source cannot send some of its metadata",
-        );
+        import
+            .report
+            .omit(&object.key, "the source cannot send some of its metadata");
     }
     for (name, _) in headers
         .iter()
         .filter(|(_, value)| str::from_utf8(value.as_bytes()).is_err())
     {
-        import.report.add(
-            Finding::Omitted,
-            &object.key,
-            &format!("its header {name} is not valid UTF-8"),
-        );
+        import
+            .report
+            .omit(&object.key, &format!("its header {name} is not valid UTF-8"));
     }
     if !can_keep(&original.etag) && !object.is_directory() {
-        import.report.add(
-            Finding::Omitted,
+        import.report.omit(
             &object.key,
             &format!("its ETag {:?} is not hexadecimal, and is replaced", original.etag),
         );
@@ -338,8 +331,7 @@ async fn store_file(
                 .report
                 .remark("only their length could be verified, because the source has no usable ETag or checksum"),
             Verdict::Differs if previous.as_ref() == Some(&digested.computed) => {
-                import.report.add(
-                    Finding::Omitted,
+                import.report.omit(
                     &object.key,
                     "it was copied, but the source's bytes do not match its own ETag or checksum",
                 );
@@ -407,7 +399,7 @@ fn follow(
         }
         if !ours.agrees(&recorded, field) {
             let text = format!("the version {id} keeps the {name} that it was given in Gabion");
-            import.report.add(Finding::Omitted, &object.key, &text);
+            import.report.omit(&object.key, &text);
             continue;
         }
         let weakens = match field {
@@ -489,8 +481,7 @@ pub(super) async fn refresh(import: &Import, object: &Object, listed: &Listed, c
         }
         let verdict = digester.finish().await?.verdict;
         if verdict == Verdict::Differs {
-            import.report.add(
-                Finding::Omitted,
+            import.report.omit(
                 &object.key,
                 &format!(
                     "the stored version {} does not match the source's ETag or checksum",

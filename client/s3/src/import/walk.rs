@@ -18,7 +18,6 @@ use tokio_util::task::AbortOnDropHandle;
 use super::context::Import;
 use super::key::{self, STORED_ATTRIBUTES};
 use super::missed::Difference;
-use super::report::Finding;
 use super::source::listing::VERSIONS_MAX;
 use super::trouble::{Outcome, Trouble};
 use super::unlisted;
@@ -72,11 +71,9 @@ pub(super) async fn all_keys(import: &Arc<Import>) -> Outcome {
                 highest.clone_from(&key);
             }
             let Some(history) = history else {
-                import.report.add(
-                    Finding::Omitted,
-                    &key,
-                    &format!("it has more than {VERSIONS_MAX} versions"),
-                );
+                import
+                    .report
+                    .omit(&key, &format!("it has more than {VERSIONS_MAX} versions"));
                 continue;
             };
             let is_leaving = history.last().is_some_and(|newest| newest.content.is_none())
@@ -86,7 +83,7 @@ pub(super) async fn all_keys(import: &Arc<Import>) -> Outcome {
                 // A key that has been deleted since an earlier run makes room for that file.
                 Some(at) if above[at].1 && !is_leaving => {
                     let why = format!("the key {:?} is a file, so it cannot also be a directory", above[at].0);
-                    import.report.add(Finding::Omitted, &key, &why);
+                    import.report.omit(&key, &why);
                     continue;
                 }
                 Some(at) if above[at].1 => {}
@@ -149,9 +146,7 @@ async fn missed_keys(jobs: &mut Jobs<'_>, mut difference: Difference) -> Outcome
                     jobs.start(history.len(), key::import(Arc::clone(import), key, history, None))
                         .await?;
                 }
-                None => import
-                    .report
-                    .add(Finding::Omitted, &key, "the source does not list its versions"),
+                None => import.report.omit(&key, "the source does not list its versions"),
             }
         }
     }

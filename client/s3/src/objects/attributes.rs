@@ -8,7 +8,7 @@ use gabion_client::objects::{self, ETAG, HEADER_PREFIX, TAGS, USER_PREFIX};
 use gabion_client::{AttributeChange, Metadata};
 use hyper::HeaderMap;
 use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue};
-use s3s::dto::{self, Timestamp};
+use s3s::dto::Timestamp;
 use s3s::{S3Result, s3_error};
 
 use crate::access::acl::{self, Acl};
@@ -25,7 +25,7 @@ pub(crate) const METADATA_GENERATION: &str = "s3.metadata-generation";
 /// Begins the names of the attributes in which a multipart upload keeps its lock and its conditions.
 pub(crate) const UPLOAD_PREFIX: &str = "s3.upload.";
 /// The MD5 of no bytes.
-const EMPTY_ETAG: &str = "d41d8cd98f00b204e9800998ecf8427e";
+pub(crate) const EMPTY_ETAG: &str = "d41d8cd98f00b204e9800998ecf8427e";
 /// The headers that are stored with an object and returned with it.
 pub(crate) const STORED_HEADERS: [&str; 7] = [
     "cache-control",
@@ -147,6 +147,9 @@ pub(crate) fn for_metadata(headers: &HeaderMap) -> S3Result<Vec<AttributeChange>
         .collect())
 }
 
+/// The key and the value of a tag.
+pub(crate) type Tag = (String, String);
+
 /// Returns the attribute for the tags in `x-amz-tagging`, if there are any. Fails as [`for_tags`].
 pub(crate) fn for_tagging_header(headers: &HeaderMap) -> S3Result<Option<AttributeChange>> {
     header(headers, "x-amz-tagging")
@@ -155,16 +158,15 @@ pub(crate) fn for_tagging_header(headers: &HeaderMap) -> S3Result<Option<Attribu
 }
 
 /// Returns the attribute for the `tags` of an object, sorted by key. Fails with `InvalidTag` beyond S3's limits.
-pub(crate) fn for_tags(tags: &[dto::Tag]) -> S3Result<AttributeChange> {
+pub(crate) fn for_tags(tags: &[Tag]) -> S3Result<AttributeChange> {
     let mut encoded = form_urlencoded::Serializer::new(String::new());
     Ok(set(TAGS, encoded.extend_pairs(check_tags(tags, TAGS_MAX)?).finish()))
 }
 
 /// Returns the values of `tags` by their keys. Fails with `InvalidTag` if one is invalid, or there are more than `tags_max`.
-pub(crate) fn check_tags(tags: &[dto::Tag], tags_max: usize) -> S3Result<BTreeMap<&str, &str>> {
+pub(crate) fn check_tags(tags: &[Tag], tags_max: usize) -> S3Result<BTreeMap<&str, &str>> {
     let mut sorted = BTreeMap::new();
-    for tag in tags {
-        let [name, value] = [&tag.key, &tag.value].map(|text| text.as_deref().unwrap_or_default());
+    for (name, value) in tags.iter().map(|(name, value)| (name.as_str(), value.as_str())) {
         let fits =
             (1..=TAG_NAME_CHARS_MAX).contains(&name.chars().count()) && value.chars().count() <= TAG_VALUE_CHARS_MAX;
         if !fits
@@ -182,7 +184,7 @@ pub(crate) fn check_tags(tags: &[dto::Tag], tags_max: usize) -> S3Result<BTreeMa
     Ok(sorted)
 }
 
-pub(crate) fn tags(file: &Metadata) -> Vec<dto::Tag> {
+pub(crate) fn tags(file: &Metadata) -> Vec<Tag> {
     decode_tags(file.attribute(TAGS).unwrap_or_default())
 }
 
@@ -195,14 +197,8 @@ pub(crate) fn tags_among(changes: &[AttributeChange]) -> Option<(String, Vec<u8>
     })
 }
 
-fn decode_tags(encoded: &[u8]) -> Vec<dto::Tag> {
-    let pairs = form_urlencoded::parse(encoded).into_owned();
-    pairs
-        .map(|(key, value)| dto::Tag {
-            key: Some(key),
-            value: Some(value),
-        })
-        .collect()
+fn decode_tags(encoded: &[u8]) -> Vec<Tag> {
+    form_urlencoded::parse(encoded).into_owned().collect()
 }
 
 /// Returns the attributes for the digests of bytes that have `length` and `crc`.

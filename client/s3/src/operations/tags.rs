@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use hyper::StatusCode;
-use s3s::dto::Tag;
 use s3s::{HttpResponse, S3Result};
 
 use crate::documents::xml_output::Xml;
@@ -15,7 +14,7 @@ use crate::store::object_changes;
 
 pub(crate) async fn get(request: &Verified) -> S3Result<HttpResponse> {
     let found = request.locate_object().await?.require().await?;
-    let describe = |tag: Tag| Xml::default().optional("Key", tag.key).optional("Value", tag.value);
+    let describe = |(key, value): attributes::Tag| Xml::default().text("Key", key).text("Value", value);
     let tags = Xml::default().children("Tag", attributes::tags(&found).into_iter().map(describe));
     let tagging = Xml::default().child("TagSet", tags).into_root("Tagging");
     Ok(response::xml(&tagging, request.version_headers(&found)))
@@ -33,7 +32,7 @@ pub(crate) async fn delete(request: &Verified) -> S3Result<HttpResponse> {
 }
 
 /// Replaces the tags of the request's object. Fails if there is no such object, or the tags are invalid.
-async fn replace(request: &Verified, tags: &[Tag]) -> S3Result<HttpResponse> {
+async fn replace(request: &Verified, tags: &[attributes::Tag]) -> S3Result<HttpResponse> {
     let object = request.locate_object().await?;
     let changed = Box::pin(object_changes::update(&object, vec![attributes::for_tags(tags)?])).await?;
     Ok(response::with_headers(request.version_headers(&changed)))

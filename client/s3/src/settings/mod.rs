@@ -182,15 +182,13 @@ impl Settings {
 }
 
 /// Returns the tags in a `Tagging` element.
-pub(crate) fn tags(tagging: &Element) -> S3Result<Vec<s3s::dto::Tag>> {
+pub(crate) fn tags(tagging: &Element) -> S3Result<Vec<attributes::Tag>> {
     tagging.allow_only(&["TagSet"])?;
     let set = tagging.required("TagSet")?;
     set.allow_only(&["Tag"])?;
+    let text = |tag: &Element, name: &str| tag.required(name)?.text().map(str::to_owned);
     let tag = |tag: &Element| match tag.children().len() {
-        2 => Ok(s3s::dto::Tag {
-            key: Some(tag.required("Key")?.text()?.to_owned()),
-            value: Some(tag.required("Value")?.text()?.to_owned()),
-        }),
+        2 => Ok((text(tag, "Key")?, text(tag, "Value")?)),
         _ => Err(xml_input::malformed("a Tag must have a Key and a Value")),
     };
     set.children().iter().map(tag).collect()

@@ -17,8 +17,6 @@ use crate::http::headers::{header, instant, parameter, parameters};
 pub(crate) const SCHEME: &str = "AWS ";
 /// The parameters that hold the signature of a URL.
 pub(crate) const PARAMETERS: [&str; 3] = ["AWSAccessKeyId", "Expires", "Signature"];
-/// How far the time of a signed header may be from ours, as in S3.
-const SKEW_MS_MAX: u64 = 15 * 60 * 1000;
 /// The parameters that a signature covers, besides those that begin with `response-`.
 const SUBRESOURCES: &str = "accelerate acl analytics cors defaultObjectAcl delete inventory lifecycle location logging \
     metrics notification object-lock partNumber policy replication requestPayment restore select select-type \
@@ -113,12 +111,7 @@ fn in_header(head: &Parts, authorization: &str, now_ms: i64) -> S3Result<(String
     let (amz_date, date) = (header(&head.headers, "x-amz-date"), header(&head.headers, "date"));
     let time = amz_date.or(date).and_then(instant);
     let time = time.ok_or_else(|| s3_error!(AccessDenied, "The request needs a valid Date or x-amz-date header."))?;
-    if time.as_millisecond().abs_diff(now_ms) > SKEW_MS_MAX {
-        return Err(s3_error!(
-            RequestTimeTooSkewed,
-            "The time of the request is more than 15 minutes from the gateway's time."
-        ));
-    }
+    super::check_skew(time.as_millisecond().abs_diff(now_ms))?;
     let signed_date = date.filter(|_| amz_date.is_none()).unwrap_or_default();
     Ok((access_key.to_owned(), signature.to_owned(), signed_date.to_owned()))
 }

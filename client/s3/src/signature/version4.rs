@@ -25,12 +25,10 @@ const PAYLOAD_HEADER: &str = "x-amz-content-sha256";
 const UNSIGNED_PAYLOAD: &str = "UNSIGNED-PAYLOAD";
 const EMPTY_SHA256: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
-/// How far the time of a request may be from ours, as in S3.
-const SKEW_MS_MAX: i64 = 15 * 60 * 1000;
 /// The longest life of a presigned URL, as in S3.
 const EXPIRES_SECONDS_MAX: u32 = 7 * 24 * 60 * 60;
-const ENCODED_IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
-const ENCODED_IN_PATH: &AsciiSet = &ENCODED_IN_QUERY.remove(b'/');
+pub(crate) const ENCODED_IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+pub(crate) const ENCODED_IN_PATH: &AsciiSet = &ENCODED_IN_QUERY.remove(b'/');
 
 /// An access key, and the day and region for which it signs.
 #[derive(Debug)]
@@ -143,12 +141,9 @@ impl<'a> Fields<'a> {
         let age_ms = now_ms.saturating_sub(time.as_millisecond());
         match self.expires_seconds {
             Some(seconds) if age_ms > i64::from(seconds) * 1000 => Err(s3_error!(AccessDenied, "Request has expired")),
-            Some(_) if age_ms >= -SKEW_MS_MAX => Ok(()),
-            None if (-SKEW_MS_MAX..=SKEW_MS_MAX).contains(&age_ms) => Ok(()),
-            _ => Err(s3_error!(
-                RequestTimeTooSkewed,
-                "The time of the request is more than 15 minutes from the gateway's time."
-            )),
+            // A presigned URL may be old, but not from the future.
+            Some(_) => super::check_skew(age_ms.min(0).unsigned_abs()),
+            None => super::check_skew(age_ms.unsigned_abs()),
         }
     }
 }

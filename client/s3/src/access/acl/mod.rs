@@ -74,7 +74,7 @@ impl Acl {
         let mut acl = Self::Private;
         for grant in grants.children() {
             let grantee = grant.required("Grantee")?;
-            let text = |name| grantee.optional(name)?.map(Element::text).transpose();
+            let text = |name| grantee.optional_text(name);
             match (text("ID")?, text("URI")?, grant.required("Permission")?.text()?) {
                 (id, None, _) if id.filter(|id| !id.is_empty()) == owner && text("EmailAddress")?.is_none() => {}
                 (None, Some(EVERYONE), "READ") => acl = Self::PublicRead,

@@ -9,10 +9,10 @@ use crate::documents::xml_tree::Element;
 use crate::http::headers::header;
 use crate::import::plan::{Listed, NULL};
 use crate::import::trouble::{Outcome, Trouble};
+use crate::objects::attributes::EMPTY_ETAG;
 
 /// The most versions of one key. They are held in memory together.
 pub(in crate::import) const VERSIONS_MAX: usize = 100_000;
-const EMPTY_MD5: &str = "d41d8cd98f00b204e9800998ecf8427e";
 const PAGE_LENGTH: usize = 1000;
 
 /// The versions of a key from the oldest to the newest; `None` if there are more than [`VERSIONS_MAX`].
@@ -95,21 +95,13 @@ impl Source {
         let Some(mut null) = entries.pop_if(|last| self.is_versioned && last.listed.id == NULL) else {
             return Ok(());
         };
-        let head = |query| {
-            self.send(Call {
-                is_head: true,
-                key,
-                query,
-                ..Call::default()
-            })
-        };
         if let Some((etag, _)) = null.listed.content.as_mut().filter(|(etag, _)| etag.contains('-'))
-            && let Some(real) = header(&head(&[("versionId", NULL)]).await?.headers, "etag")
+            && let Some(real) = header(&self.head(key, Some(NULL)).await?.headers, "etag")
         {
             real.trim_matches('"').clone_into(etag);
         }
         if null.is_latest && entries.iter().any(|other| other.is_latest) {
-            let current = head(&[]).await?;
+            let current = self.head(key, None).await?;
             null.is_latest =
                 current.status.is_success() && header(&current.headers, "x-amz-version-id").is_none_or(|id| id == NULL);
         }
@@ -204,14 +196,7 @@ impl Listing<'_> {
             ("prefix", self.prefix),
         ];
         query.extend(position.iter().map(|(name, value)| (*name, value.as_str())));
-        let answer = self
-            .source
-            .send(Call {
-                query: &query,
-                ..Call::default()
-            })
-            .await?
-            .success()?;
+        let answer = self.source.send(Call::query(&query)).await?.success()?;
         let page = Element::parse(&answer.body, root)?;
         let is_encoded = page.word("EncodingType")? == Some("url");
         let decode = |text: &str| match is_encoded {
@@ -228,14 +213,7 @@ impl Listing<'_> {
             .map(|listed| entry(listed, decode(listed.required("Key")?.text()?)))
             .collect::<Outcome<Vec<_>>>()?;
         if page.value("IsTruncated")? == Some(true) {
-            let text = |name| {
-                Ok::<_, Trouble>(
-                    page.optional(name)?
-                        .map(Element::text)
-                        .transpose()?
-                        .filter(|text| !text.is_empty()),
-                )
-            };
+            let text = |name| Ok::<_, Trouble>(page.optional_text(name)?.filter(|text| !text.is_empty()));
             let markers = [
                 ("continuation-token", text("NextContinuationToken")?.map(str::to_owned)),
                 ("key-marker", text("NextKeyMarker")?.map(decode)),
@@ -264,7 +242,7 @@ fn entry(element: &Element, key: String) -> Outcome<Entry> {
     );
     // SeaweedFS lists an empty object without an ETag.
     let etag = if length == 0 && etag.trim_matches('"').is_empty() {
-        EMPTY_MD5
+        EMPTY_ETAG
     } else {
         etag
     };

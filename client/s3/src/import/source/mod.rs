@@ -18,7 +18,7 @@ use gabion_client::terminal::Failure;
 use hyper::header::{RETRY_AFTER, SERVER};
 use hyper::{HeaderMap, Method, Request, StatusCode};
 use parking_lot::Mutex;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::utf8_percent_encode;
 use reqsign_aws_v4::{Credential, EMPTY_STRING_SHA256, RequestSigner};
 use reqsign_core::{Context, OsEnv, Signer};
 
@@ -27,6 +27,7 @@ use super::args::Arguments;
 use super::trouble::{Outcome, Trouble};
 use crate::documents::xml_tree::Element;
 use crate::http::headers::header;
+use crate::signature::version4::{ENCODED_IN_PATH, ENCODED_IN_QUERY};
 
 /// How long a request is repeated while the store throttles it or cannot be reached.
 const PATIENCE: Duration = Duration::from_secs(300);
@@ -40,9 +41,6 @@ const SILENCE_MAX: Duration = Duration::from_secs(60);
 const ATTEMPTS_MAX: u32 = 5;
 /// The longest answer. A page of a listing with the longest keys has less.
 const BODY_BYTES_MAX: usize = 16 << 20;
-
-const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
-const IN_PATH: &AsciiSet = &IN_QUERY.remove(b'/');
 
 /// A bucket in another store.
 pub(super) struct Source {
@@ -103,6 +101,22 @@ pub(super) struct Call<'a> {
     pub(super) headers: &'a [(&'static str, &'a str)],
 }
 
+impl<'a> Call<'a> {
+    fn query(query: &'a [(&'a str, &'a str)]) -> Self {
+        Self {
+            query,
+            ..Self::default()
+        }
+    }
+
+    fn head(query: &'a [(&'a str, &'a str)]) -> Self {
+        Self {
+            is_head: true,
+            ..Self::query(query)
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Answer {
     pub(super) status: StatusCode,
@@ -161,10 +175,7 @@ impl Source {
             has_acls: AtomicBool::new(true),
             is_allowed_everything: AtomicBool::new(false),
         };
-        let first = Call {
-            query: &[("max-keys", "1")],
-            ..Call::default()
-        };
+        let first = Call::query(&[("max-keys", "1")]);
         let mut answer = source.send(first).await?;
         let region = header(&answer.headers, "x-amz-bucket-region").map(str::to_owned);
         if let Some(region) = region
@@ -258,8 +269,11 @@ impl Source {
         let query = call
             .query
             .iter()
-            .map(|(name, value)| format!("{name}={}", utf8_percent_encode(value, IN_QUERY)));
-        let (path, query) = (utf8_percent_encode(call.key, IN_PATH), Vec::from_iter(query).join("&"));
+            .map(|(name, value)| format!("{name}={}", utf8_percent_encode(value, ENCODED_IN_QUERY)));
+        let (path, query) = (
+            utf8_percent_encode(call.key, ENCODED_IN_PATH),
+            Vec::from_iter(query).join("&"),
+        );
         let store = self.url.rsplit_once('/').filter(|_| call.is_for_store);
         let base = store.map_or(self.url.as_str(), |(store, _)| store);
         let url = format!("{base}/{path}{}{query}", if query.is_empty() { "" } else { "?" });
@@ -310,12 +324,7 @@ impl Source {
 
     /// Returns the body of the bucket's subresource `name`, or `None` if it has none.
     pub(super) async fn setting(&self, name: &str) -> Outcome<Option<Bytes>> {
-        let answer = self
-            .send(Call {
-                query: &[(name, "")],
-                ..Call::default()
-            })
-            .await?;
+        let answer = self.send(Call::query(&[(name, "")])).await?;
         // A store that does not know the parameter may ignore it, and list the bucket.
         if answer.is_absent() || Element::parse(&answer.body, "ListBucketResult").is_ok() {
             return Ok(None);

@@ -8,7 +8,6 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use gabion_client::ErrorCode;
 use gabion_client::terminal::Failure;
 use hyper::{HeaderMap, StatusCode};
-use s3s::dto::Tag;
 
 use super::{Answer, Call, Source};
 use crate::access::acl::Acl;
@@ -16,6 +15,7 @@ use crate::documents::xml_tree::Element;
 use crate::http::headers::header;
 use crate::import::plan::NULL;
 use crate::import::trouble::{Outcome, Trouble};
+use crate::objects::attributes::Tag;
 use crate::objects::part_sizes::PARTS_MAX;
 use crate::settings;
 
@@ -78,48 +78,42 @@ impl Source {
         }
     }
 
-    async fn head(&self, key: &str, id: Option<&str>) -> Outcome<Answer> {
+    pub(super) async fn head(&self, key: &str, id: Option<&str>) -> Outcome<Answer> {
         let version = id.filter(|_| self.is_versioned).map(|id| ("versionId", id));
-        let call = Call {
-            is_head: true,
-            key,
-            query: version.as_slice(),
-            ..Call::default()
-        };
-        self.send(call).await
+        let call = Call::head(version.as_slice());
+        self.send(Call { key, ..call }).await
     }
 
     /// Returns the headers of `original`, and its bytes if they are wanted.
     pub(in crate::import) async fn read(&self, original: &Original, with_bytes: bool) -> Outcome<Answer> {
-        let headers = &[("x-amz-checksum-mode", "ENABLED"), ("accept-encoding", "identity")];
-        let answer = self
-            .ask(
-                original,
-                Call {
-                    is_head: !with_bytes,
-                    headers,
-                    ..Call::default()
-                },
-            )
-            .await?
-            .success()?;
-        require_length(answer, if with_bytes { original.length } else { 0 })
+        self.fetch(
+            original,
+            ("x-amz-checksum-mode", "ENABLED"),
+            with_bytes.then_some(original.length),
+        )
+        .await
     }
 
     pub(in crate::import) async fn read_range(&self, original: &Original, range: Range<u64>) -> Outcome<Bytes> {
         let text = format!("bytes={}-{}", range.start, range.end - 1);
-        let headers = &[("range", text.as_str()), ("accept-encoding", "identity")];
-        let answer = self
-            .ask(
-                original,
-                Call {
-                    headers,
-                    ..Call::default()
-                },
-            )
-            .await?
-            .success()?;
-        Ok(require_length(answer, range.end - range.start)?.body)
+        let answer = self.fetch(original, ("range", &text), Some(range.end - range.start));
+        Ok(answer.await?.body)
+    }
+
+    /// Reads exactly `length` bytes of `original`, or else only its headers.
+    async fn fetch(&self, original: &Original, header: (&'static str, &str), length: Option<u64>) -> Outcome<Answer> {
+        let call = Call {
+            is_head: length.is_none(),
+            headers: &[header, ("accept-encoding", "identity")],
+            ..Call::default()
+        };
+        let answer = self.ask(original, call).await?.success()?;
+        match (answer.body.len() as u64, length.unwrap_or(0)) {
+            (sent, length) if sent == length => Ok(answer),
+            (sent, length) => Err(Trouble::Refused(format!(
+                "the source has sent {sent} bytes instead of {length}"
+            ))),
+        }
     }
 
     /// Returns the lengths of the parts in which `original` was uploaded; `None` if it has none, or the store does not tell them.
@@ -135,16 +129,7 @@ impl Source {
         };
         let length_of = |number: i32| async move {
             let query = &[("partNumber", &*number.to_string())];
-            let answer = self
-                .ask(
-                    original,
-                    Call {
-                        is_head: true,
-                        query,
-                        ..Call::default()
-                    },
-                )
-                .await?;
+            let answer = self.ask(original, Call::head(query)).await?;
             let length = header(&answer.headers, "content-length").and_then(|text| text.parse::<u64>().ok());
             Ok::<_, Trouble>(length.filter(|_| answer.status.is_success()))
         };
@@ -163,16 +148,7 @@ impl Source {
         if self.product.is_exact() && header(headers, "x-amz-tagging-count").is_none_or(|count| count == "0") {
             return Ok(Vec::new());
         }
-        match self
-            .ask(
-                original,
-                Call {
-                    query: &[("tagging", "")],
-                    ..Call::default()
-                },
-            )
-            .await?
-        {
+        match self.ask(original, Call::query(&[("tagging", "")])).await? {
             answer if answer.is_absent() => Ok(Vec::new()),
             answer => Ok(settings::tags(&Element::parse(&answer.success()?.body, "Tagging")?)?),
         }
@@ -185,18 +161,7 @@ impl Source {
         }
         let locks = ["retention", "legal-hold"].into_iter().filter(|_| self.has_object_lock);
         for name in locks.chain(["tagging"]) {
-            if self
-                .ask(
-                    original,
-                    Call {
-                        query: &[(name, "")],
-                        ..Call::default()
-                    },
-                )
-                .await?
-                .status
-                == StatusCode::FORBIDDEN
-            {
+            if self.ask(original, Call::query(&[(name, "")])).await?.status == StatusCode::FORBIDDEN {
                 let message = format!("the credentials may not read the {name} of objects in the source");
                 return Err(Trouble::Fatal(Failure::code(
                     ErrorCode::WrongRole,
@@ -213,15 +178,7 @@ impl Source {
         if !self.has_acls.load(Ordering::Relaxed) {
             return Ok(Acl::Private);
         }
-        let answer = self
-            .ask(
-                original,
-                Call {
-                    query: &[("acl", "")],
-                    ..Call::default()
-                },
-            )
-            .await?;
+        let answer = self.ask(original, Call::query(&[("acl", "")])).await?;
         if answer.is_absent() {
             self.has_acls.store(false, Ordering::Relaxed);
             return Ok(Acl::Private);
@@ -248,14 +205,4 @@ pub(in crate::import) fn parse_acl(document: &[u8]) -> Outcome<Acl> {
         .flat_map(|grant| grant.all("Grantee"))
         .any(|grantee| grantee.word("ID").is_ok_and(|id| id.is_some()));
     Ok(Acl::of_policy(&policy, owner.filter(|_| has_ids))?)
-}
-
-fn require_length(answer: Answer, length: u64) -> Outcome<Answer> {
-    match answer.body.len() as u64 == length {
-        true => Ok(answer),
-        false => Err(Trouble::Refused(format!(
-            "the source has sent {} bytes instead of {length}",
-            answer.body.len()
-        ))),
-    }
 }

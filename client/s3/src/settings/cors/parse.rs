@@ -36,7 +36,7 @@ fn rule(element: &Element) -> S3Result<Rule> {
         "ExposeHeader",
         "MaxAgeSeconds",
     ])?;
-    let id = element.optional("ID")?.map(Element::text).transpose()?;
+    let id = element.optional_text("ID")?;
     if id.is_some_and(|id| id.chars().count() > ID_CHARS_MAX) {
         return Err(s3_error!(
             InvalidArgument,

@@ -69,13 +69,12 @@ impl<'a> Candidate<'a> {
     /// could be told from the old one.
     pub(crate) fn new(key: &'a str, object: &Metadata, now_ms: i64) -> Option<Self> {
         let arrived_ms = object.arrived_ms(now_ms);
-        let tags = attributes::tags(object).into_iter();
         object.entry.is_file().then(|| Self {
             key,
             length: object.entry.length,
             arrived_ms,
             since_ms: arrived_ms.max(object.entry.modified_ms),
-            tags: tags.filter_map(|tag| tag.key.zip(tag.value)).collect(),
+            tags: attributes::tags(object),
         })
     }
 }

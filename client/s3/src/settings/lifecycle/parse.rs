@@ -188,6 +188,5 @@ fn positive(parent: &Element, name: &str) -> S3Result<u32> {
 
 /// Returns the text of the child `name`, or the empty text if there is no such child.
 fn text(parent: &Element, name: &str) -> S3Result<String> {
-    let text = parent.optional(name)?.map(Element::text).transpose()?;
-    Ok(text.unwrap_or_default().to_owned())
+    Ok(parent.optional_text(name)?.unwrap_or_default().to_owned())
 }
