@@ -6,7 +6,7 @@ use std::ops::Range;
 use gabion_protocol::ids::{ChunkId, Ino, MasterId, ReplicaNumber, ServerId, StateTime, VolumeId};
 use gabion_protocol::messages::master::FileTime;
 
-use super::commands::reply::{Refusal, VersionRefusal};
+use super::commands::reply::{MirrorRefusal, Refusal, VersionRefusal};
 use super::hooks::Hooks;
 use super::invocation::Invocation;
 use super::key::{
@@ -36,6 +36,12 @@ pub enum ApplyError {
     /// The store failed: the process must stop.
     #[error(transparent)]
     Rows(#[from] RowsError),
+}
+
+impl From<MirrorRefusal> for ApplyError {
+    fn from(refusal: MirrorRefusal) -> Self {
+        Refusal::Mirror(refusal).into()
+    }
 }
 
 impl From<VersionRefusal> for ApplyError {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::mirrors::{MIRRORS_MAX, MirrorRole};
 
-use crate::commands::reply::{MirrorRefusal, Refusal};
+use crate::commands::reply::MirrorRefusal;
 use crate::history::{self, inode_of};
 use crate::key::{
     self, Attributes, AttributesKey, Body, Inode, InodeKey, Key as _, Kind, MirrorKey, ReadOnlyTrees, ReadOnlyTreesKey,
@@ -15,12 +15,6 @@ use crate::lookup;
 use crate::migrate::levels::Added;
 use crate::rows::{Rows, RowsError, changes_of_kind};
 use crate::tx::{ApplyError, Tx};
-
-impl From<MirrorRefusal> for ApplyError {
-    fn from(refusal: MirrorRefusal) -> Self {
-        Refusal::Mirror(refusal).into()
-    }
-}
 
 /// Returns the directories that mirrors keep read-only.
 pub(crate) fn read_only_trees(rows: &dyn Rows) -> Result<BTreeSet<Ino>, RowsError> {
