@@ -18,7 +18,6 @@ from concurrent.futures import ThreadPoolExecutor
 import numpy as np
 import pytest
 
-
 FIRST_SEED = int(os.environ.get("GABION_TEST_SEED", 0))
 SEEDS = range(FIRST_SEED, FIRST_SEED + (30 if os.environ.get("GABION_TEST_LONG") else 2))
 MODES = ["r", "w", "x", "a", "r+", "w+", "x+", "a+"]

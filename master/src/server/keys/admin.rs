@@ -13,7 +13,8 @@ use crate::server::operators::events::note_event;
 use crate::server::shared::{Master, read_many};
 use gabion_raft::store::state_db::View;
 use gabion_state::Command;
-use gabion_state::access::{audit, keys};
+use gabion_state::access::keys;
+use gabion_state::audit;
 use gabion_state::read::ReadError;
 
 /// Bytes of keys or audit records in one page. The rest of a message is left for one more key, or for the gaps.

@@ -7,9 +7,9 @@ use gabion_protocol::messages::master::{DefaultAccess, KeyChange, KeyInfo, KeyPl
 use gabion_protocol::path::FsPath;
 use gabion_protocol::text::{count, cut};
 
-use gabion_state::access::changes::KeyEffect;
 use gabion_state::access::keys::{self, Standing};
 use gabion_state::key::{self, Key as _, KeyRestriction, TrashPathKey};
+use gabion_state::key_changes::KeyEffect;
 use gabion_state::read::{self, ReadError};
 use gabion_state::rows::{Rows, RowsError};
 use gabion_state::{Refusal, versions};

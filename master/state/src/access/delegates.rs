@@ -8,10 +8,10 @@ use gabion_protocol::keys::{Delegate, Identity, Role};
 use gabion_protocol::limits::SIGN_IN_GROUPS_MAX;
 
 use super::keys::{self, Standing};
-use crate::commands::reply::Outcome;
-use crate::key::{self, Membership, MembershipKey};
-use crate::rows::{Rows, RowsError};
-use crate::tx::{ApplyError, Tx, at_most};
+use crate::store::key::{self, Membership, MembershipKey};
+use crate::store::reply::Outcome;
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::{ApplyError, Tx, at_most};
 
 /// Returns what the delegate `holder` of the key `issuer` may do.
 pub(super) fn standing(rows: &dyn Rows, holder: &Identity, issuer: &str) -> Result<Standing, RowsError> {

@@ -4,11 +4,11 @@
 use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::{KEY_SESSIONS_MAX, KEY_UPLOADS_MAX};
 
-use crate::commands::refusal::{Refusal, SharedTable};
-use crate::key::{Charge, ChargeKey, Held, Holdings, HoldingsKey};
 use crate::migrate::levels::Added;
-use crate::rows::RowsError;
-use crate::tx::{ApplyError, Tx};
+use crate::store::key::{Charge, ChargeKey, Held, Holdings, HoldingsKey};
+use crate::store::refusal::{Refusal, SharedTable};
+use crate::store::rows::RowsError;
+use crate::store::tx::{ApplyError, Tx};
 
 /// Counts `held` for the confined `key`, or refuses it if the key has reached its limit.
 pub(crate) fn charge(tx: &mut Tx<'_>, key: &Identity, held: Held) -> Result<(), ApplyError> {

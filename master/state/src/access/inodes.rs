@@ -12,14 +12,14 @@ use gabion_protocol::path::FsPath;
 
 use super::paths::Need;
 use super::{keys, past};
-use crate::commands::reply::Refusal;
-use crate::key::{
+use crate::history::lookup;
+use crate::migrate::levels::Added;
+use crate::store::key::{
     self, Attributes, FormerPath, FormerPathKey, InodeKey, Parent, SessionOwner, SessionOwnerKey, TrashKey,
 };
-use crate::lookup;
-use crate::migrate::levels::Added;
-use crate::rows::{Rows, RowsError};
-use crate::tx::{ApplyError, Tx};
+use crate::store::reply::Refusal;
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::{ApplyError, Tx};
 
 /// The beginning of the path at which a client opens an upload for a file that has no name. The file's inode number follows.
 const STAND_IN_PREFIX: &str = "/.unlinked-";

@@ -7,12 +7,11 @@ use gabion_protocol::access::Rights;
 use gabion_protocol::keys::{Identity, Role, split_delegate, split_guest};
 use gabion_protocol::messages::master::{DefaultAccess, KeyInfo, OwnRights};
 
-use super::delegates;
-use crate::key::{
+use super::{delegates, guest_grants};
+use crate::store::key::{
     self, AccessPolicy, AccessPolicyKey, Key as _, KeyRestriction, KeyRestrictionKey, KeyUsesKey, SuspensionKey,
 };
-use crate::mirrors::takeover::standing;
-use crate::rows::{Rows, RowsError};
+use crate::store::rows::{Rows, RowsError};
 
 /// What a key may do.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,7 +68,11 @@ pub fn standing(rows: &dyn Rows, holder: &Identity) -> Result<Standing, RowsErro
     };
     let restriction = restriction(rows, holder)?;
     let granted = match guest {
-        Some((_, tag)) => Some(standing::effective(rows, tag, restriction.grants.unwrap_or_default())?),
+        Some((_, tag)) => Some(guest_grants::effective(
+            rows,
+            tag,
+            restriction.grants.unwrap_or_default(),
+        )?),
         None => restriction.grants,
     };
     let grants = match (granted, policy.default) {

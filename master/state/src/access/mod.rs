@@ -1,8 +1,8 @@
-//! What each key may do, and the audit trail of what it did.
+//! What each key may do.
 //!
 //! A command is checked when it is applied, so the log orders grants, renames and writes, and all masters decide alike. A
 //! query is checked in the view that answers it. In both cases the rights of a confined key travel with the rows
-//! ([`super::rows::Rows::rights`]), and the two ways to reach a file consult them:
+//! ([`crate::store::rows::Rows::rights`]), and the two ways to reach a file consult them:
 //!
 //! * A **path** is resolved only by `namespace::symlinks`. It refuses every step that is neither inside a grant nor on the way
 //!   to one, before it looks the name up. A command must say which right it needs on the result ([`paths::Need`]).
@@ -12,7 +12,6 @@
 //! | module | subject |
 //! |---|---|
 //! | [`keys`] | the grants and revocations of keys |
-//! | [`changes`] | the operator's changes to them |
 //! | [`delegates`] | the people whom a key signs in |
 //! | `uses` | when keys were last used |
 //! | [`requests`] | the table with the rule for every command and query |
@@ -21,14 +20,13 @@
 //! | `protection` | what a key needs to destroy snapshots, versions and the trash |
 //! | [`room`] | how much of a shared table a key may fill |
 //! | `holdings` | how many sessions and uploads it may have |
-//! | [`audit`] | who removed, replaced or renamed what |
+//! | `guest_grants` | which grants of another site's key count |
 //!
 //! Invariants: a confined key changes nothing outside its `write` grants, except the totals of the directories above them; and
 //! its answers, including errors, do not depend on names, attributes or checksums that it may not read.
 
-pub mod audit;
-pub mod changes;
 pub mod delegates;
+pub(crate) mod guest_grants;
 pub(super) mod holdings;
 pub(super) mod inodes;
 pub mod keys;

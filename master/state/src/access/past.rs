@@ -9,10 +9,10 @@ use gabion_protocol::messages::master::VERSIONS_DIRECTORY;
 use gabion_protocol::path::FsPath;
 
 use super::inodes;
-use crate::lookup;
-use crate::rows::{Rows, RowsError};
-use crate::tx::ApplyError;
-use crate::versions::Slot;
+use crate::history::lookup;
+use crate::history::slot::Slot;
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::ApplyError;
 
 /// Returns where the present `path` lies in relation to the histories that the reader of `rows` may read.
 pub(crate) fn reach_of_present(rows: &dyn Rows, path: &FsPath) -> Reach {

@@ -4,8 +4,8 @@ use gabion_protocol::access::{Reach, Right, Rights};
 use gabion_protocol::messages::master::Entry;
 use gabion_protocol::path::FsPath;
 
-use crate::commands::reply::Refusal;
-use crate::rows::Rows;
+use crate::store::reply::Refusal;
+use crate::store::rows::Rows;
 
 /// The permission bits of a bare directory: a mount must let every local user pass through it.
 const BARE_MODE: u32 = 0o555;

@@ -7,10 +7,9 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::path::FsPath;
 
 use super::paths::Need;
-use crate::commands::reply::Refusal;
-use crate::history::pins;
-use crate::tx::{ApplyError, Tx};
-use crate::versions::index;
+use crate::history::{pins, version_index};
+use crate::store::reply::Refusal;
+use crate::store::tx::{ApplyError, Tx};
 
 /// Returns the right that destroying a version needs.
 pub(crate) fn right_to_destroy(tx: &Tx<'_>) -> Right {
@@ -35,7 +34,7 @@ pub(crate) fn require(tx: &Tx<'_>, path: &FsPath) -> Result<(), Refusal> {
 /// sender could otherwise move them to a directory that it does manage, and delete them there.
 pub(crate) fn require_to_move(tx: &Tx<'_>, path: &FsPath, directory: Ino) -> Result<(), ApplyError> {
     if lacking(tx, path).is_some()
-        && (index::contains_versioned(tx.rows(), directory)? || pins::exist_below(tx.rows(), directory)?)
+        && (version_index::contains_versioned(tx.rows(), directory)? || pins::exist_below(tx.rows(), directory)?)
     {
         require(tx, path)?;
     }

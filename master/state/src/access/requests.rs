@@ -7,10 +7,10 @@ use gabion_protocol::path::FsPath;
 
 use super::inodes;
 use super::paths::Need;
-use crate::commands::client_command::{ClientCommand, Rule, rules};
-use crate::commands::reply::Refusal;
-use crate::rows::Rows;
-use crate::tx::ApplyError;
+use crate::store::client_command::{ClientCommand, Rule, rules};
+use crate::store::reply::Refusal;
+use crate::store::rows::Rows;
+use crate::store::tx::ApplyError;
 
 #[rustfmt::skip]
 fn query_rule(query: &Query) -> Rule {

@@ -11,14 +11,12 @@ use gabion_protocol::limits::SNAPSHOTS_MAX;
 use gabion_protocol::messages::master::mirrors::MIRRORS_MAX;
 
 use super::inodes;
-use crate::commands::refusal::{Refusal, SharedTable};
-use crate::history::pins;
-use crate::key::{self, FileCopyKey, Key as _, MirrorKey, SessionOwnerKey, SnapshotKey, TreeCopyKey};
-use crate::lookup;
+use crate::history::{lookup, pins};
 use crate::migrate::levels::Added;
-
-use crate::rows::{Rows, RowsError};
-use crate::tx::{ApplyError, Tx};
+use crate::store::key::{self, FileCopyKey, Key as _, MirrorKey, SessionOwnerKey, SnapshotKey, TreeCopyKey};
+use crate::store::refusal::{Refusal, SharedTable};
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::{ApplyError, Tx};
 
 /// Returns the number of the sender's entries if it may not add another one to a table that has `used` of `limit`. `count` counts
 /// the entries of a key, and is only called once the table is half full. A full table is left to the caller.

@@ -4,9 +4,9 @@ use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, NAME_BYTES_MAX};
 use gabion_protocol::messages::master::KeyUse;
 
-use crate::commands::reply::Outcome;
-use crate::key::{KeyUses, KeyUsesKey};
-use crate::tx::{ApplyError, Tx, at_most};
+use crate::store::key::{KeyUses, KeyUsesKey};
+use crate::store::reply::Outcome;
+use crate::store::tx::{ApplyError, Tx, at_most};
 
 /// Kinds of connection that are remembered for one key: two releases and two root keys, with and without TLS.
 const KINDS_MAX: usize = 8;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::{Loaded, Report, is_upload};
-use crate::access::audit;
-use crate::key::{
+use crate::namespace::audit;
+use crate::store::key::{
     AccessPolicyKey, AuditCounterKey, AuditKey, AuditTrailKey, Charge, ChargeKey, Held, Holdings, HoldingsKey,
     KeyRestrictionKey, ServerKey, ServerRootKey, SessionKey, SessionOwnerKey,
 };

@@ -3,7 +3,7 @@
 use gabion_protocol::limits;
 
 use super::{Loaded, Report};
-use crate::key::AttributesKey;
+use crate::store::key::AttributesKey;
 
 impl Loaded {
     /// Checks the attributes of all inodes.

@@ -6,7 +6,7 @@ use gabion_protocol::checksum::{self, RunningCrc};
 use gabion_protocol::ids::Ino;
 
 use super::{Loaded, Report};
-use crate::key::{Body, CompactionKey, Content, Extent, ExtentKey, Inode, Phase};
+use crate::store::key::{Body, CompactionKey, Content, Extent, ExtentKey, Inode, Phase};
 
 /// What a walk over a file's extents finds.
 #[derive(Default)]

@@ -4,7 +4,7 @@ use gabion_protocol::checksum;
 use gabion_protocol::ids::ChunkId;
 
 use super::{Loaded, Report};
-use crate::key::{Chunk, ChunkRole, Phase, Stripe, StripeState};
+use crate::store::key::{Chunk, ChunkRole, Phase, Stripe, StripeState};
 
 impl Loaded {
     /// Checks that stripes and shards refer to each other.

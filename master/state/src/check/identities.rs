@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Loaded, ReplyKey, Report};
-use crate::key::{Answered, ConditionKey, Named, Server, ServerKey, ServerNameKey, SessionDueKey, SessionKey};
+use crate::store::key::{Answered, ConditionKey, Named, Server, ServerKey, ServerNameKey, SessionDueKey, SessionKey};
 
 impl Loaded {
     /// Checks that each session has a deadline, and that replies belong to sessions.

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use gabion_protocol::ids::{ServerId, StateTime};
 
 use super::{Loaded, Report};
-use crate::key::{Key as _, KeyOnly, Unknown, UnknownKey, UnknownStatsKey, Value as _};
-use crate::replication::inventory::dropping;
-use crate::rows::Row;
+use crate::features::replication::inventory::dropping;
+use crate::store::key::{Key as _, KeyOnly, Unknown, UnknownKey, UnknownStatsKey, Value as _};
+use crate::store::rows::Row;
 
 impl Loaded {
     /// Returns the drop orders that follow from unknown replicas.

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Loaded, Report};
-use crate::key::{HolderGrantKey, KeyRestrictionKey, LockGrantKey, LockHolderKey, SessionHolderKey, SessionKey};
-use crate::locks::grants::{self, Grants};
+use crate::features::locks::grants::{self, Grants};
+use crate::store::key::{HolderGrantKey, KeyRestrictionKey, LockGrantKey, LockHolderKey, SessionHolderKey, SessionKey};
 
 impl Loaded {
     /// Checks that no two grants conflict, that each grant is indexed and counted by its holder, and that no revoked key has a

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use gabion_protocol::messages::master::mirrors::MirrorRole;
 
 use super::{Loaded, Report};
-use crate::key::{MirrorKey, ReadOnlyTreesKey, SnapshotKey, TakenKey, TakeoverKey};
+use crate::store::key::{MirrorKey, ReadOnlyTreesKey, SnapshotKey, TakenKey, TakeoverKey};
 
 impl Loaded {
     pub(super) fn check_mirrors(&self, report: &mut Report) {

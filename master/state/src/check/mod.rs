@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet, btree_map};
 use gabion_protocol::ids::{ChunkId, Ino, StateTime, Timeline};
 
 use super::key::*;
-use super::namespace::symlinks;
-use super::replication::balance;
-use super::replication::chunks;
-use super::rows::{Rows, RowsError};
+use crate::chunks;
+use crate::features::replication::balance;
+use crate::namespace::symlinks;
+use crate::store::rows::{Rows, RowsError};
 
-pub use super::key::row_decodes;
+pub use crate::store::key::row_decodes;
 
 mod access;
 mod attributes;

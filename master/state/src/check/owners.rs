@@ -4,7 +4,7 @@ use gabion_protocol::ids::Ino;
 
 use super::{Loaded, Report, is_upload};
 use crate::history::inode_of;
-use crate::key::{Body, Inode, Kind, TrashKey};
+use crate::store::key::{Body, Inode, Kind, TrashKey};
 
 impl Loaded {
     /// Checks the kinds of row whose key is an inode number.

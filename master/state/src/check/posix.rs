@@ -6,7 +6,7 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{DEPTH_MAX, HARD_LINKS_MAX};
 
 use super::{Loaded, Report};
-use crate::key::{Body, DentryKey, Inode, KeptOpenKey, TotalKey};
+use crate::store::key::{Body, DentryKey, Inode, KeptOpenKey, TotalKey};
 
 impl Loaded {
     /// Checks that only files and symlinks have several names, all different, and that special files are empty.

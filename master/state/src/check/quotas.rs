@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use gabion_protocol::ids::Ino;
 
 use super::{Loaded, Report};
-use crate::key::{Body, Parent, QuotaKey, QuotasInUse, QuotasInUseKey, ReservationKey, Total, TreeCopyKey};
+use crate::store::key::{Body, Parent, QuotaKey, QuotasInUse, QuotasInUseKey, ReservationKey, Total, TreeCopyKey};
 
 impl Loaded {
     /// Adds what uploads have reserved to the totals that a walk has found.

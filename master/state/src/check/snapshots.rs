@@ -5,12 +5,12 @@ use gabion_protocol::ids::Ino;
 use super::content::Walked;
 use super::{Loaded, Report, count};
 use crate::history::{self, SnapshotScope};
-use crate::key::{
+use crate::store::key::{
     self, Body, DentryKey, DirectoryPinsKey, ExtentKey, FileCopyKey, HistoryKey, InodeKey, Key, PruneRequestKey,
     PruningKey, Revision, SnapshotKey, SnapshotRef, SnapshotRefs, SnapshotRefsKey, Total, TotalKey, TreeCopyKey,
     Versioned,
 };
-use crate::rows::{Rows, RowsError};
+use crate::store::rows::{Rows, RowsError};
 
 impl Loaded {
     /// Checks that snapshot references are those of snapshots and copies in progress, that history holds only what they

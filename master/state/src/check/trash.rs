@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use gabion_protocol::ids::Ino;
 
 use super::{Loaded, Report, count, is_upload};
-use crate::key::{
+use crate::namespace::trash;
+use crate::store::key::{
     Body, ClockKey, DentryKey, DirectoryExpiryKey, ExtentKey, KeptOpenKey, Key, NextDirectoryExpiryKey,
     ReclaimProgressKey, RemovedDirectoryKey, TotalKey, TrashKey, TrashPath, TrashPathKey, TrashTotal, TrashTotalKey,
 };
-use crate::namespace::trash;
 
 impl Loaded {
     fn now(&self) -> gabion_protocol::ids::StateTime {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Body, Loaded, Report};
-use crate::key::ResumableKey;
+use crate::store::key::ResumableKey;
 
 impl Loaded {
     /// Checks that each resumable upload exists, and that no identity has two to one path.

@@ -7,7 +7,7 @@ use gabion_protocol::limits::DEPTH_MAX;
 use gabion_protocol::messages::master::{VERSIONS_DIRECTORY, split_version_position};
 
 use super::{Loaded, Report};
-use crate::key::{Inode, MirrorKey, Parent, Version, VersionedTreeKey};
+use crate::store::key::{Inode, MirrorKey, Parent, Version, VersionedTreeKey};
 
 impl Loaded {
     pub(super) fn check_versions(&self, report: &mut Report) {

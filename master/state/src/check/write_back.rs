@@ -6,7 +6,7 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::DEPTH_MAX;
 
 use super::{Loaded, Report};
-use crate::key::{BacklogKey, Delegation, DelegationKey, LockHolderKey};
+use crate::store::key::{BacklogKey, Delegation, DelegationKey, LockHolderKey};
 
 impl Loaded {
     /// Checks that each delegated directory has a path, that those above it and its holder count it, and that no reserved inode

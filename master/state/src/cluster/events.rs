@@ -15,14 +15,14 @@ use gabion_protocol::limits::{EVENT_KEEP_MS, EVENTS_MAX, EVENTS_PAGE, FINDING_DE
 use gabion_protocol::text::cut;
 use serde::{Deserialize, Serialize};
 
-use crate::commands::reply::Outcome;
-use crate::key::{
+use crate::migrate::levels::Added;
+use crate::store::key::{
     self, EventCount, EventCountKey, EventKey, HealthLog, HealthLogKey, Key as _, Mute, OpenFinding, StoredEvent,
     UsageHistory, UsageHistoryKey,
 };
-use crate::migrate::levels::Added;
-use crate::rows::{Rows, RowsError};
-use crate::tx::{ApplyError, Tx, at_most, if_allowed};
+use crate::store::reply::Outcome;
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::{ApplyError, Tx, at_most, if_allowed};
 
 /// Most open findings, and most mutes: several times the number of checks.
 const CODES_MAX: usize = 64;

@@ -9,10 +9,10 @@
 
 use gabion_protocol::keys::Role;
 
-use crate::commands::reply::VersionRefusal;
-use crate::key::RetentionLimitKey;
-use crate::rows::RowsError;
-use crate::tx::{ApplyError, Tx};
+use crate::store::key::RetentionLimitKey;
+use crate::store::reply::VersionRefusal;
+use crate::store::rows::RowsError;
+use crate::store::tx::{ApplyError, Tx};
 
 /// The longest lock that a client key can ask for unless an operator has set a limit: 366 days **[format]**.
 const CLIENT_LIMIT_MS: u64 = 366 * 24 * 60 * 60 * 1000;

@@ -5,10 +5,10 @@ use gabion_protocol::ids::ServerId;
 use gabion_protocol::keys::FIRST_ROOT;
 
 use super::events::{self, HealthChange};
-use crate::commands::reply::Outcome;
-use crate::key::{self, OldestRoot, OldestRootKey, ServerRoot, ServerRootKey};
-use crate::rows::{Rows, RowsError};
-use crate::tx::{ApplyError, Tx};
+use crate::store::key::{self, OldestRoot, OldestRootKey, ServerRoot, ServerRootKey};
+use crate::store::reply::Outcome;
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::{ApplyError, Tx};
 
 /// Returns the number of the oldest root key that is not retired.
 ///
@@ -27,7 +27,7 @@ pub fn of_server(rows: &dyn Rows, server: ServerId) -> Result<u32, RowsError> {
 }
 
 /// Records that the chunkserver `server` uses the root key `root`. The first root key needs no row.
-pub(super) fn set_for_server(tx: &mut Tx<'_>, server: ServerId, root: u32) -> Result<(), RowsError> {
+pub(crate) fn set_for_server(tx: &mut Tx<'_>, server: ServerId, root: u32) -> Result<(), RowsError> {
     if root > FIRST_ROOT {
         tx.put(&ServerRootKey(server), &ServerRoot(root));
     } else if tx.get(&ServerRootKey(server))?.is_some() {

@@ -11,16 +11,16 @@ use gabion_protocol::ids::{RequestId, SessionId, StateTime};
 use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::REPLY_SLOTS;
 
-use super::deadlines;
 use crate::access::holdings;
-use crate::commands::command::ClientRequest;
-use crate::commands::reply::{Refusal, Reply};
-use crate::key::{
+use crate::store::client_command::ClientRequest;
+use crate::store::deadlines;
+use crate::store::key::{
     self, Answered, Held, Key as _, KeyOnly, ReplyKey, Session, SessionDueKey, SessionHolderKey, SessionKey,
     SessionOwner, SessionOwnerKey,
 };
-use crate::rows::{Batch, RowsError};
-use crate::tx::{ApplyContext, Tx};
+use crate::store::reply::{Refusal, Reply};
+use crate::store::rows::{Batch, RowsError};
+use crate::store::tx::{ApplyContext, Tx};
 
 /// The session of an upload that no client owns. No honest client has it, because ids are random, and any other is refused.
 pub const NO_OWNER: SessionId = SessionId {

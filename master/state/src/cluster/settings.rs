@@ -8,10 +8,12 @@ use gabion_protocol::limits::{self, HEALTH_TEXT_BYTES_MAX};
 use serde::{Deserialize, Serialize};
 
 use super::events::{self, HealthChange};
-use crate::commands::reply::{Outcome, Refusal};
-use crate::key::{self, ClusterKey, FileDefaults, OperatorSettings, OperatorSettingsKey, TrashTerms, TrashTermsKey};
-use crate::rows::{Rows, RowsError};
-use crate::tx::{ApplyError, Tx, at_most};
+use crate::store::key::{
+    self, ClusterKey, FileDefaults, OperatorSettings, OperatorSettingsKey, TrashTerms, TrashTermsKey,
+};
+use crate::store::reply::{Outcome, Refusal};
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::{ApplyError, Tx, at_most};
 
 /// Most settings that can be stored: several times the number that exist.
 const SETTINGS_MAX: usize = 256;

@@ -17,17 +17,17 @@ use gabion_protocol::limits::{BATCH_ROWS_MAX, FILE_BYTES_MAX, VERSION_EXTENTS_MA
 use gabion_protocol::messages::master::{Change, FileChange, FileTime, Seal, SharedChunk, SpliceAt};
 
 use super::uploads::{self, Owner};
-use super::{compaction, holes, write_leases};
+use super::{compaction, holes, replicas, write_leases};
 use crate::access::inodes;
-use crate::commands::reply::{Outcome, Refusal};
-use crate::key::{self, Body, ChunkKey, Content, Extent, ExtentKey, InodeKey, Key as _, Phase};
-use crate::lookup;
+use crate::chunks;
+use crate::history::lookup;
 use crate::migrate::levels::Added;
 use crate::namespace::{arrival, names, totals};
-use crate::recovery::restored;
-use crate::replication::{chunks, replicas};
-use crate::rows::{Rows, RowsError};
-use crate::tx::{ApplyError, Tx, at_most};
+use crate::store::key::{self, Body, ChunkKey, Content, Extent, ExtentKey, InodeKey, Key as _, Phase};
+use crate::store::reply::{Outcome, Refusal};
+use crate::store::restored;
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::{ApplyError, Tx, at_most};
 
 /// Changes a file, after checking the write lease where the change needs that.
 pub(crate) fn run(

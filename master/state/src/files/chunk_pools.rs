@@ -13,12 +13,12 @@ use gabion_protocol::messages::master::{Seal, UploadOptions};
 use gabion_protocol::path::FsPath;
 
 use super::uploads::{self, Owner};
+use crate::chunks;
 use crate::cluster::settings;
-use crate::commands::reply::{Outcome, Refusal};
-use crate::key::ChunkKey;
 use crate::namespace::targets;
-use crate::replication::chunks;
-use crate::tx::{ApplyError, Tx, at_most};
+use crate::store::key::ChunkKey;
+use crate::store::reply::{Outcome, Refusal};
+use crate::store::tx::{ApplyError, Tx, at_most};
 
 /// Opens a chunk pool with one chunk for each chain of `placements`.
 pub(crate) fn open(

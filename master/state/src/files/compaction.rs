@@ -22,22 +22,21 @@ use gabion_protocol::ids::{ChunkId, Ino, ServerId, StateTime};
 use gabion_protocol::limits::{CHUNK_BYTES_MAX, COMPACTION_INPUTS_MAX, COMPACTIONS_MAX};
 use gabion_protocol::messages::master::Seal;
 
-use crate::assertions::deduct;
-use crate::commands::reply::{Outcome, Refusal};
-use crate::history::SnapshotScope;
-use crate::key::{
+use crate::chunks;
+use crate::history::slot::Slot;
+use crate::history::{SnapshotScope, lookup};
+use crate::migrate::levels::Added;
+use crate::namespace::names;
+use crate::store::assertions::deduct;
+use crate::store::key::{
     self, Body, ChunkKey, Compaction, CompactionKey, Content, Extent, ExtentKey, Fragmented, FragmentedKey, Gathered,
     InodeKey, InputExtent, Key as _, Revision,
 };
-use crate::lookup;
-use crate::migrate::levels::Added;
-use crate::namespace::names;
-use crate::replication::chunks;
-use crate::rows::{Rows, RowsError};
-use crate::tx::{ApplyError, Tx, at_most};
-use crate::versions::Slot;
+use crate::store::reply::{Outcome, Refusal};
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::{ApplyError, Tx, at_most};
 
-pub use crate::commands::plans::{CompactionPlan, CompactionStep, GatherPlan};
+pub use crate::chunks::plans::{CompactionPlan, CompactionStep, GatherPlan};
 
 /// The fewest adjacent extents that are worth merging. With fewer, reads are fast enough.
 pub const RUN_MIN: usize = 8;

@@ -18,16 +18,16 @@ use gabion_protocol::path::FsPath;
 use super::holes;
 use super::uploads::{self, Owner};
 use crate::access::{keys, room};
-use crate::commands::reply::{Outcome, Refusal};
+use crate::chunks;
 use crate::history::pins::{self, Origin};
-use crate::key::{self, Content, Extent, ExtentKey, FileCopy, FileCopyKey, Inode, Revision, SnapshotRef};
+use crate::history::{self, lookup};
 use crate::namespace::snapshots::{self, Place, ResolvedEntry};
 use crate::namespace::symlinks::{self, FinalSymlink, PathEnd};
 use crate::namespace::{permissions, targets};
-use crate::replication::chunks;
-use crate::rows::{Rows, RowsError};
-use crate::tx::{ApplyError, Tx, at_most, if_allowed};
-use crate::{history, lookup};
+use crate::store::key::{self, Content, Extent, ExtentKey, FileCopy, FileCopyKey, Inode, Revision, SnapshotRef};
+use crate::store::reply::{Outcome, Refusal};
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::{ApplyError, Tx, at_most, if_allowed};
 
 /// A file to copy from.
 struct Source {

@@ -6,10 +6,10 @@ use gabion_protocol::limits;
 use gabion_protocol::messages::master::Seal;
 
 use super::uploads::{self, Owner};
-use crate::commands::reply::{Outcome, Refusal};
-use crate::key::Content;
 use crate::migrate::levels::Added;
-use crate::tx::{ApplyError, Tx, at_most};
+use crate::store::key::Content;
+use crate::store::reply::{Outcome, Refusal};
+use crate::store::tx::{ApplyError, Tx, at_most};
 
 /// Records that a file has `gained` more bytes in holes and `lost` fewer.
 pub(crate) fn count(tx: &Tx<'_>, content: &mut Content, gained: u64, lost: u64) {

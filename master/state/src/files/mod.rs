@@ -11,14 +11,20 @@
 //! | `write_leases` | the permission to be the only writer of a file |
 //! | `file_copies` | copying files by reference |
 //! | [`compaction`] | replacing many small chunks with one large chunk |
+//! | [`tree_copies`] | copying directories by reference |
+//! | `new_files` | FIFOs, sockets and devices; files that begin without a name |
+//! | `replicas` | changing the replica count of a file |
 
 pub(super) mod changes;
 pub(super) mod chunk_pools;
 pub mod compaction;
 pub(super) mod file_copies;
 pub(super) mod holes;
+pub(crate) mod new_files;
 pub(super) mod ranges;
+pub(crate) mod replicas;
 pub(super) mod resumable;
+pub mod tree_copies;
 pub(super) mod upload_end;
 pub(super) mod upload_targets;
 pub(super) mod uploads;

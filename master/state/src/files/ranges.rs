@@ -11,12 +11,12 @@ use gabion_protocol::messages::master::{ChangedRange, RangeChanges, SealedChunk}
 
 use super::uploads::{self, Owner};
 use super::{changes, holes, write_leases};
-use crate::commands::reply::{Outcome, Refusal};
-use crate::hooks::WHOLE_FILE;
-use crate::key::{Content, Extent, ExtentKey};
+use crate::chunks;
 use crate::namespace::names;
-use crate::replication::chunks;
-use crate::tx::{ApplyError, Tx, at_most};
+use crate::store::hooks::WHOLE_FILE;
+use crate::store::key::{Content, Extent, ExtentKey};
+use crate::store::reply::{Outcome, Refusal};
+use crate::store::tx::{ApplyError, Tx, at_most};
 
 /// Changes ranges and the length of `file`.
 pub(crate) fn write(

@@ -3,7 +3,7 @@
 //!
 //! Only what the masters recorded counts: the chunks sealed in file order, their length and CRC. The new owner compares
 //! that with the beginning of its own bytes, and continues after it. Taking over raises the upload's generation, so
-//! that the former owner, if it is still alive, is refused ([`crate::Refusal::UploadFenced`]); the chunks that it had open are
+//! that the former owner, if it is still alive, is refused ([`crate::store::reply::Refusal::UploadFenced`]); the chunks that it had open are
 //! given up.
 //!
 //! Invariants: an identity has at most one resumable upload to a path; the row exists as long as the upload does.
@@ -16,13 +16,15 @@ use gabion_protocol::path::FsPath;
 
 use super::uploads::{self, Owner};
 use super::{upload_end, upload_targets};
+use crate::chunks;
 use crate::cluster::sessions::NO_OWNER;
-use crate::commands::reply::Outcome;
-use crate::key::{self, Body, Inode, InodeKey, Key as _, KeyOnly, Resumable, ResumableKey, Upload, UploadLeaseKey};
 use crate::namespace::{quotas, targets};
-use crate::replication::chunks;
-use crate::rows::{Rows, RowsError};
-use crate::tx::{ApplyError, Tx, at_most};
+use crate::store::key::{
+    self, Body, Inode, InodeKey, Key as _, KeyOnly, Resumable, ResumableKey, Upload, UploadLeaseKey,
+};
+use crate::store::reply::Outcome;
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::{ApplyError, Tx, at_most};
 
 /// Identities that may have a resumable upload to one path at the same time. It bounds the search.
 pub(super) const OWNERS_MAX: usize = 64;

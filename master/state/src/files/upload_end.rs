@@ -4,17 +4,17 @@ use gabion_protocol::ids::{Ino, StateTime};
 use gabion_protocol::messages::master::Seal;
 
 use super::uploads::{Owner, record};
-use super::{compaction, file_copies, resumable, upload_targets};
+use super::{compaction, file_copies, resumable, tree_copies, upload_targets};
 use crate::access::holdings;
-use crate::cluster::deadlines;
-use crate::commands::reply::{Outcome, Refusal};
-use crate::key::{Body, Content, Held, Inode, InodeKey, KeyOnly, Upload, UploadLeaseKey, UploadTargetKey};
+use crate::chunks;
 use crate::migrate::levels::Added;
 use crate::namespace::targets::{Place, prepare_new};
-use crate::namespace::{names, quotas, tree_copies, unlinked};
-use crate::replication::chunks;
-use crate::rows::RowsError;
-use crate::tx::{ApplyError, Tx};
+use crate::namespace::{names, quotas, unlinked};
+use crate::store::deadlines;
+use crate::store::key::{Body, Content, Held, Inode, InodeKey, KeyOnly, Upload, UploadLeaseKey, UploadTargetKey};
+use crate::store::reply::{Outcome, Refusal};
+use crate::store::rows::RowsError;
+use crate::store::tx::{ApplyError, Tx};
 
 /// The length and CRC of the whole file that a commit must find recorded, and the leader's wall clock.
 #[derive(Debug, Clone, Copy)]

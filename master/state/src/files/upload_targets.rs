@@ -13,15 +13,14 @@ use gabion_protocol::messages::master::UploadOptions;
 use gabion_protocol::path::FsPath;
 
 use crate::access::paths::{self, Need};
-use crate::commands::reply::Refusal;
-use crate::key::{Upload, UploadTarget, UploadTargetKey};
-use crate::lookup;
+use crate::history::lookup;
 use crate::migrate::levels::Added;
-use crate::namespace::names;
-use crate::namespace::symlinks;
 use crate::namespace::targets::Place;
-use crate::rows::{Rows, RowsError};
-use crate::tx::{ApplyError, Tx, if_allowed};
+use crate::namespace::{names, symlinks};
+use crate::store::key::{Upload, UploadTarget, UploadTargetKey};
+use crate::store::reply::Refusal;
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::{ApplyError, Tx, if_allowed};
 
 /// Records the directory that the upload `ino` to `path` will appear in.
 pub(crate) fn record(tx: &mut Tx<'_>, ino: Ino, path: &FsPath, options: &UploadOptions) -> Result<(), RowsError> {

@@ -14,18 +14,17 @@ use gabion_protocol::path::FsPath;
 use super::upload_targets;
 use crate::access::paths::{self, Need};
 use crate::access::{holdings, inodes};
+use crate::chunks;
 use crate::cluster::settings::{chunk_bytes_fit, replicas_fit};
-use crate::commands::reply::{GrantedChunk, Outcome, Refusal};
-use crate::key::{
+use crate::history::lookup;
+use crate::namespace::quotas;
+use crate::namespace::targets::{check_target, publish_file};
+use crate::store::key::{
     Body, Content, Extent, ExtentKey, Held, Inode, InodeKey, KeyOnly, Parent, Settings, Upload, UploadLeaseKey,
 };
-use crate::lookup;
-use crate::namespace::quotas;
-use crate::namespace::targets::check_target;
-use crate::namespace::targets::publish_file;
-use crate::replication::chunks;
-use crate::rows::RowsError;
-use crate::tx::{ApplyError, Tx, at_most, if_allowed};
+use crate::store::reply::{GrantedChunk, Outcome, Refusal};
+use crate::store::rows::RowsError;
+use crate::store::tx::{ApplyError, Tx, at_most, if_allowed};
 
 /// Open chunks that an upload may have at one time. It bounds the size of the upload's row.
 pub const OPEN_CHUNKS_MAX: usize = 4 * limits::GRANT_CHUNKS_MAX;

@@ -10,11 +10,11 @@
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{NAME_BYTES_MAX, WRITE_LEASE_MS_MAX};
 
-use crate::commands::reply::{Outcome, Refusal};
-use crate::key::{WriteLease, WriteLeaseKey};
 use crate::namespace::names;
-use crate::rows::RowsError;
-use crate::tx::{ApplyError, Tx, at_most};
+use crate::store::key::{WriteLease, WriteLeaseKey};
+use crate::store::reply::{Outcome, Refusal};
+use crate::store::rows::RowsError;
+use crate::store::tx::{ApplyError, Tx, at_most};
 
 /// Returns the lease of `file` that is valid, if there is one.
 fn standing(tx: &Tx<'_>, file: Ino) -> Result<Option<WriteLease>, RowsError> {

@@ -7,8 +7,8 @@ use gabion_protocol::limits::LIST_PAGE_MAX;
 
 use super::read::{get, require, scan_some};
 use super::{pins, tracking};
-use crate::key::{self, AttributesKey, Dentry, DentryKey, InodeKey, Key, Revision, TotalKey, Versioned};
-use crate::rows::{Rows, RowsError};
+use crate::store::key::{self, AttributesKey, Dentry, DentryKey, InodeKey, Key, Revision, TotalKey, Versioned};
+use crate::store::rows::{Rows, RowsError};
 
 /// About the most entries of each directory that are read for one page, including those that its revision does not see.
 const ROWS_MAX: usize = 4 * LIST_PAGE_MAX;

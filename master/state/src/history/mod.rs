@@ -1,4 +1,4 @@
-//! History: old values of rows, kept for as long as a snapshot sees them.
+//! Reads the rows, now or at an earlier revision, and keeps old values for as long as a snapshot sees them.
 //!
 //! | module | what it does |
 //! |---|---|
@@ -9,14 +9,20 @@
 //! | `read` | finds the value as of a revision |
 //! | `tracking` | records which entries have changed |
 //! | `diff` | compares a directory at two revisions |
+//! | `lookup`, `subdirectories` | reads that commands and queries share |
+//! | `version_index`, `slot` | find the versioned directory above a path, and the versions at that path |
 
 pub(super) mod diff;
+pub(crate) mod lookup;
 pub(super) mod pins;
 pub(super) mod preserve;
 pub mod prune;
 mod read;
 mod scope;
+pub(crate) mod slot;
+pub(crate) mod subdirectories;
 pub(super) mod tracking;
+pub(crate) mod version_index;
 
 pub(super) use read::{get, require, scan, scan_some};
 pub(super) use scope::{SnapshotScope, inode_of};

@@ -10,17 +10,16 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{LISTED_SNAPSHOTS_MAX, SNAPSHOTS_MAX};
 use gabion_protocol::messages::master::mirrors::MIRRORS_MAX;
 
-use super::prune;
 use super::scope::{SnapshotScope, inode_of};
-use crate::commands::refusal::{Refusal, SnapshotRefusal};
-use crate::key::{
+use super::{prune, subdirectories};
+use crate::migrate::levels::Added;
+use crate::store::key::{
     self, DirectoryPinsKey, InodeKey, Key as _, Kind, PinSummary, Revision, SnapshotRef, SnapshotRefs, SnapshotRefsKey,
     TotalKey, Value as _,
 };
-use crate::migrate::levels::Added;
-use crate::namespace::subdirectories;
-use crate::rows::{Batch, Rows, RowsError, changes_of_kind};
-use crate::tx::{ApplyError, Tx};
+use crate::store::refusal::{Refusal, SnapshotRefusal};
+use crate::store::rows::{Batch, Rows, RowsError, changes_of_kind};
+use crate::store::tx::{ApplyError, Tx};
 
 /// The limit on manual snapshots and copies that applies to a new copy **[format]**. It is higher, so that snapshots cannot stop copies.
 pub(crate) const WITH_COPIES_MAX: usize = SNAPSHOTS_MAX + 2000;

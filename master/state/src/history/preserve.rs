@@ -12,13 +12,13 @@ use std::collections::BTreeMap;
 
 use super::scope::SnapshotScope;
 use super::{pins, tracking};
-use crate::invocation::Purpose;
-use crate::key::{
+use crate::chunks;
+use crate::store::invocation::Purpose;
+use crate::store::key::{
     self, Attributes, Dentry, Extent, HistoryKey, Inode, Kind, OldValue, Revision, Total, Value as _, Versioned,
 };
-use crate::replication::chunks;
-use crate::rows::{RowKey, RowsError};
-use crate::tx::Tx;
+use crate::store::rows::{RowKey, RowsError};
+use crate::store::tx::Tx;
 
 /// Handles the values of one kind of row that snapshots see.
 struct Stamp {

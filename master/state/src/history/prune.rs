@@ -5,13 +5,13 @@
 use serde::{Deserialize, Serialize};
 
 use super::scope::SnapshotScope;
-use crate::cluster::deadlines::TICK_ROWS_MAX;
-use crate::commands::reply::Outcome;
-use crate::key::{self, HistoryKey, Key as _, OldValue, PruneRequest, PruneRequestKey, Pruning, PruningKey};
+use crate::chunks;
 use crate::migrate::levels::Added;
-use crate::replication::chunks;
-use crate::rows::{Rows, RowsError};
-use crate::tx::{ApplyError, Tx, at_most};
+use crate::store::deadlines::TICK_ROWS_MAX;
+use crate::store::key::{self, HistoryKey, Key as _, OldValue, PruneRequest, PruneRequestKey, Pruning, PruningKey};
+use crate::store::reply::Outcome;
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::{ApplyError, Tx, at_most};
 
 /// The most pages of history that one step of a [`Scan`] reads.
 const SCAN_PAGES_MAX: usize = 50;

@@ -8,8 +8,8 @@ use std::collections::VecDeque;
 
 use gabion_protocol::limits::LIST_PAGE_MAX;
 
-use crate::key::{self, HistoryKey, Key, Kind, Revision, Value, Versioned};
-use crate::rows::{Row, Rows, RowsError};
+use crate::store::key::{self, HistoryKey, Key, Kind, Revision, Value, Versioned};
+use crate::store::rows::{Row, Rows, RowsError};
 
 /// Returns the value under `key` as of the revision `at`, or the live one if that is `None`.
 pub(crate) fn get<K: Key<Value: Versioned>>(

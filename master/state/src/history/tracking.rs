@@ -13,9 +13,11 @@ use std::ops::Range;
 use gabion_protocol::ids::Ino;
 
 use super::scope::inode_of;
-use crate::key::{self, ChangedName, DentryKey, Inode, InodeKey, JournalKey, Key as _, Kind, Revision, TotalKey};
-use crate::rows::{RowKey, Rows, RowsError, changes_of_kind};
-use crate::tx::Tx;
+use crate::store::key::{
+    self, ChangedName, DentryKey, Inode, InodeKey, JournalKey, Key as _, Kind, Revision, TotalKey,
+};
+use crate::store::rows::{RowKey, Rows, RowsError, changes_of_kind};
+use crate::store::tx::Tx;
 
 /// The number of records in a journal. A directory with no more entries than this has none.
 const JOURNAL_SLOTS: u64 = 1024;

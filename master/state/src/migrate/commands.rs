@@ -4,7 +4,8 @@ use gabion_protocol::keys::{FIRST_ROOT, Identity, Role};
 use gabion_protocol::messages::master::CommandFields;
 use gabion_protocol::messages::{self, DecodeError};
 
-use crate::commands::command::{Command, Sender};
+use crate::apply::command::Command;
+use crate::store::client_command::Sender;
 
 /// Decodes a command without its version byte. The first byte is the number of its variant.
 pub(crate) fn decode(bytes: &[u8]) -> Result<Command, DecodeError> {

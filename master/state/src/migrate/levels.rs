@@ -4,9 +4,9 @@
 //! reached only while an old log is replayed. No table of commands is needed, because no leader has ever logged a command above the
 //! level of its cluster.
 
-use crate::key::{self, LevelKey};
-use crate::rows::{Rows, RowsError};
-use crate::tx::Tx;
+use crate::store::key::{self, LevelKey};
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::Tx;
 
 /// The level of the first release. The first command of a cluster stores it in every release, and the second one raises it.
 pub(crate) const LEVEL_FIRST: u32 = 1;

@@ -10,7 +10,7 @@
 //! | 4 | [`PosixFields`] | the modification time |
 //! | 5 | the part in versioning | nanoseconds, and the number of subdirectories |
 
-use crate::key::{
+use crate::store::key::{
     Body, ChangeCount, Inode, PosixFields, Revision, Total, Upload, Value as _, decode_postcard, unknown_version,
     versioned,
 };

@@ -8,14 +8,14 @@ use gabion_protocol::messages::master::{AttributeChange, FileTime, LinkChange, S
 use gabion_protocol::path::FsPath;
 
 use crate::access::paths::Need;
-use crate::commands::client_command::ClientCommand;
-use crate::commands::reply::Outcome;
 use crate::files::upload_end::{self, CommitChecksum};
 use crate::files::uploads::{self, Owner};
 use crate::files::{chunk_pools, file_copies, resumable};
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::namespace::{attributes, link_changes, names, permissions, revisions, trash};
-use crate::tx::{ApplyError, Tx};
+use crate::store::client_command::ClientCommand;
+use crate::store::reply::Outcome;
+use crate::store::tx::{ApplyError, Tx};
 
 /// Carries out `command`, which must be a plain one.
 #[rustfmt::skip]

@@ -4,10 +4,10 @@ use gabion_protocol::ids::{Ino, StateTime};
 use gabion_protocol::messages::master::{Age, DirectoryUse};
 use gabion_protocol::permissions::is_shown_by_mounts;
 
-use crate::key::{self, Attributes, Inode, InodeKey, ScheduleKey, StoragePolicyKey};
-use crate::lookup;
-use crate::rows::{Rows, RowsError};
-use crate::tx::Tx;
+use crate::history::lookup;
+use crate::store::key::{self, Attributes, Inode, InodeKey, ScheduleKey, StoragePolicyKey};
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::Tx;
 
 /// Returns the value of [`Inode::placed`] for an inode that gets a name or new content in this command.
 pub(crate) fn now(tx: &Tx<'_>) -> Option<StateTime> {

@@ -9,11 +9,11 @@ use gabion_protocol::path::FsPath;
 use gabion_protocol::permissions::SETGID;
 
 use super::{arrival, names, permissions};
-use crate::commands::reply::Refusal;
-use crate::hooks::AttributeEdit;
-use crate::key::{Attributes, AttributesKey, InodeKey};
 use crate::migrate::levels::Added;
-use crate::tx::{ApplyError, Tx};
+use crate::store::hooks::AttributeEdit;
+use crate::store::key::{Attributes, AttributesKey, InodeKey};
+use crate::store::reply::Refusal;
+use crate::store::tx::{ApplyError, Tx};
 
 /// Changes the attributes of the inode `ino`. `path` is its path, or for a new file without a name, that of its directory.
 pub(crate) fn change_of(

@@ -8,10 +8,10 @@ use gabion_protocol::messages::master::mirrors::Displacement;
 use gabion_protocol::path::FsPath;
 
 use super::names;
-use crate::lookup;
+use crate::history::lookup;
 use crate::migrate::levels::Added;
-use crate::rows::{Rows, RowsError};
-use crate::tx::{Tx, if_allowed};
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::{Tx, if_allowed};
 
 /// The most paths that are remembered **[format]**. One would not do, because a round may run between the two renames of a swap.
 const PATHS_MAX: usize = 4;

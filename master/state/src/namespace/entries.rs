@@ -6,18 +6,17 @@ use gabion_protocol::path::FsPath;
 
 use super::totals::{self, Weight};
 use super::{arrival, unlinked};
-use crate::assertions::deduct;
-use crate::commands::reply::Refusal;
-use crate::history::pins;
-use crate::invocation::Purpose;
-use crate::key::{
+use crate::chunks;
+use crate::history::{pins, version_index};
+use crate::store::assertions::deduct;
+use crate::store::invocation::Purpose;
+use crate::store::key::{
     self, Attributes, AttributesKey, Body, Dentry, DentryKey, Extent, ExtentKey, Inode, InodeKey, Key as _, Parent,
     PosixFields, Total, TotalKey,
 };
-use crate::replication::chunks;
-use crate::rows::{Rows, RowsError};
-use crate::tx::{ApplyError, Tx};
-use crate::versions::index;
+use crate::store::reply::Refusal;
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::{ApplyError, Tx};
 
 /// Permission bits of missing directories that are created above a file or directory.
 const PARENTS_MODE: u32 = 0o755;
@@ -125,7 +124,7 @@ pub(crate) fn attach(tx: &mut Tx<'_>, parent: Ino, name: &str, ino: Ino, mut ino
     let weight = Weight::of(tx.rows(), ino, &inode)?;
     totals::add(tx, parent, name, weight)?;
     if inode.is_directory() {
-        index::count_tree(tx, parent, ino, u64::saturating_add)?;
+        version_index::count_tree(tx, parent, ino, u64::saturating_add)?;
     }
     Ok(inode)
 }
@@ -153,7 +152,7 @@ pub(crate) fn detach_entry(
     tx.delete(entry);
     totals::subtract(tx, entry.parent, weight)?;
     if inode.is_directory() {
-        index::count_tree(tx, entry.parent, ino, deduct)?;
+        version_index::count_tree(tx, entry.parent, ino, deduct)?;
     }
     inode.remove_name(entry, tx.moment());
     Ok((inode, weight))

@@ -4,9 +4,9 @@ use gabion_protocol::path::FsPath;
 
 use super::symlinks::{FinalSymlink, is_target};
 use super::{names, targets};
-use crate::commands::reply::{Outcome, Refusal};
-use crate::key::{Body, Inode};
-use crate::tx::{ApplyError, Tx};
+use crate::store::key::{Body, Inode};
+use crate::store::reply::{Outcome, Refusal};
+use crate::store::tx::{ApplyError, Tx};
 
 /// Permission bits of every symlink. Those of its target apply instead.
 const LINK_MODE: u32 = 0o777;

@@ -7,21 +7,24 @@
 //! | `symlinks`, `link_changes` | resolving paths through symlinks; creating symlinks |
 //! | `attributes` | owner, group and extended attributes |
 //! | `arrival` | the age of an entry, and whether a directory is implicit |
-//! | `edits`, `revisions` | commands that start at an inode and carry a precondition; the condition that an inode is unchanged |
+//! | `revisions` | the condition that an inode is unchanged |
 //! | `quotas` | limits on a directory, and the space that writes in progress reserve |
-//! | `tree_copies` | copying directories by reference |
 //! | `snapshots` | names for a directory's content at one revision |
 //! | `displacement` | directories whose mirror or schedule no longer covers their former path |
 //! | `trash` | removals that can be undone |
 //! | `trashed_trees`, `removed_directories` | the entries inside a directory in the trash; the permissions of removed directories |
 //! | `restore_cursors` | how far a directory has left the trash |
 //! | [`unlinked`], `reclaim` | removed files that clients may still read; deleting them in bounded steps |
+//! | `hard_links`, `exchange` | further names for a file; swapping two entries |
+//! | [`audit`] | who removed, replaced or renamed what |
 
 pub(super) mod arrival;
 pub(super) mod attributes;
+pub mod audit;
 pub(super) mod displacement;
-pub(super) mod edits;
 pub(super) mod entries;
+pub(crate) mod exchange;
+pub(crate) mod hard_links;
 pub(super) mod link_changes;
 pub(super) mod names;
 pub(super) mod permissions;
@@ -31,12 +34,10 @@ pub(super) mod removed_directories;
 pub(super) mod restore_cursors;
 pub(super) mod revisions;
 pub(super) mod snapshots;
-pub(super) mod subdirectories;
 pub(super) mod symlinks;
 pub(super) mod targets;
 pub(super) mod totals;
 pub(super) mod trash;
 pub(crate) mod trash_rows;
 pub(super) mod trashed_trees;
-pub mod tree_copies;
 pub mod unlinked;

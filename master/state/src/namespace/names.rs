@@ -13,16 +13,16 @@ pub(crate) use super::entries::{find, find_directory, prefix, removable};
 use super::permissions::{self, Origin};
 use super::symlinks::{self, FinalSymlink, PathEnd};
 use super::totals::Weight;
-use super::unlinked::Top;
-use super::{removed_directories, unlinked};
+use super::unlinked::{self, Top};
+use super::{audit, removed_directories};
 use crate::access::paths::{self, Need};
-use crate::access::{audit, inodes, protection};
-use crate::commands::reply::{Outcome, Refusal};
-use crate::hooks::{Departure, Intent};
-use crate::key::{Body, Content, Dentry, DentryKey, Inode, InodeKey, Total, TotalKey};
-use crate::lookup;
-use crate::rows::{Rows, RowsError};
-use crate::tx::{ApplyError, Tx, if_allowed};
+use crate::access::{inodes, protection};
+use crate::history::lookup;
+use crate::store::hooks::{Departure, Intent};
+use crate::store::key::{Body, Content, Dentry, DentryKey, Inode, InodeKey, Total, TotalKey};
+use crate::store::reply::{Outcome, Refusal};
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::{ApplyError, Tx, if_allowed};
 
 /// As [`entries::attach`]. In a versioned directory, a file becomes the newest version at its path.
 pub(crate) fn link(tx: &mut Tx<'_>, parent: Ino, name: &str, ino: Ino, mut inode: Inode) -> Result<Inode, ApplyError> {

@@ -9,12 +9,12 @@ use gabion_protocol::permissions::{
     WINDOWS_ACL, decide,
 };
 
-use crate::commands::reply::Refusal;
 use crate::history;
-use crate::key::{Attributes, AttributesKey, Body, Inode, InodeKey, Revision};
 use crate::migrate::levels::Added;
-use crate::rows::RowsError;
-use crate::tx::{ApplyError, Tx};
+use crate::store::key::{Attributes, AttributesKey, Body, Inode, InodeKey, Revision};
+use crate::store::reply::Refusal;
+use crate::store::rows::RowsError;
+use crate::store::tx::{ApplyError, Tx};
 
 fn read(inode: &Inode, attributes: &Attributes) -> Permissions {
     let attribute = |name: &str| attributes.extended.get(name).map(Vec::as_slice);
@@ -82,7 +82,7 @@ pub(crate) fn mode_for_part(tx: &Tx<'_>, ino: Ino, inode: &Inode, at: Option<Rev
 }
 
 /// Returns the permissions that `ino` passes on to a file that replaces it. Only a regular file does that.
-pub(super) fn of_replaced(tx: &Tx<'_>, ino: Ino) -> Result<Option<Permissions>, RowsError> {
+pub(crate) fn of_replaced(tx: &Tx<'_>, ino: Ino) -> Result<Option<Permissions>, RowsError> {
     if !tx.command.applies_permissions() {
         return Ok(None);
     }
@@ -137,7 +137,7 @@ pub(crate) fn inherit(tx: &mut Tx<'_>, origin: Origin, ino: Ino, inode: &mut Ino
 }
 
 /// Applies [`AttributeChange::Inherit`] to the file `ino`, which has just been renamed.
-pub(super) fn inherit_again(tx: &mut Tx<'_>, origin: Origin, ino: Ino, mode: u32) -> Result<(), RowsError> {
+pub(crate) fn inherit_again(tx: &mut Tx<'_>, origin: Origin, ino: Ino, mode: u32) -> Result<(), RowsError> {
     let mut inode = tx.require(&InodeKey(ino))?;
     if tx.command.applies_permissions() && inode.file().is_some() {
         inode.mode = mode;

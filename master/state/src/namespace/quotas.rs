@@ -23,17 +23,17 @@ use super::symlinks::{self, FinalSymlink};
 use super::{names, totals};
 use crate::access::inodes;
 use crate::access::paths::{self, Need};
-use crate::commands::reply::{Outcome, Refusal};
-use crate::invocation::Purpose;
-use crate::key::{
+use crate::history::lookup;
+use crate::history::slot::Slot;
+use crate::migrate::levels::Added;
+use crate::store::invocation::Purpose;
+use crate::store::key::{
     self, Body, DentryKey, InodeKey, Key, Kind, Quota, QuotaKey, QuotasInUse, QuotasInUseKey, Reservation,
     ReservationKey, Total, TotalKey, Upload, Value,
 };
-use crate::lookup;
-use crate::migrate::levels::Added;
-use crate::rows::{Rows, RowsError};
-use crate::tx::{ApplyError, Tx, if_allowed};
-use crate::versions::slot::Slot;
+use crate::store::reply::{Outcome, Refusal};
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::{ApplyError, Tx, if_allowed};
 
 /// Returns how many quotas and reservations there are.
 pub(crate) fn in_use(rows: &dyn Rows) -> Result<QuotasInUse, RowsError> {
@@ -107,7 +107,7 @@ pub(crate) fn check_except(tx: &Tx<'_>, is_excused: &Excuse<'_>) -> Result<(), A
         return Ok(());
     }
     let mut worst: Option<(u64, Refusal)> = None;
-    for (key, new) in crate::rows::changes_of_kind(tx.changes(), Kind::Total as u8) {
+    for (key, new) in crate::store::rows::changes_of_kind(tx.changes(), Kind::Total as u8) {
         let TotalKey(directory) = key::decode(key)?;
         let (Some(new), Some(quota)) = (new, tx.get(&QuotaKey(directory))?) else {
             continue;

@@ -7,18 +7,18 @@
 
 use gabion_protocol::ids::{Ino, StateTime};
 
-use super::unlinked::put;
-use super::{quotas, trash, unlinked};
-use crate::cluster::deadlines;
+use super::unlinked::{self, put};
+use super::{quotas, trash};
+use crate::chunks;
 use crate::history::tracking;
-use crate::key::{
+use crate::store::deadlines;
+use crate::store::key::{
     self, AttributesKey, Body, DentryKey, ErasurePolicyKey, ExtentKey, FragmentedKey, InodeKey, Key, ReadersKey,
     ReclaimKey, ReclaimProgress, ReclaimProgressKey, ScheduleKey, StoragePolicyKey, TotalKey, VersionedTreeKey,
     WriteLeaseKey,
 };
-use crate::replication::chunks;
-use crate::rows::RowsError;
-use crate::tx::Tx;
+use crate::store::rows::RowsError;
+use crate::store::tx::Tx;
 
 /// An inode with this many hard links costs about as much to store as one more row.
 const NAMES_PER_ROW: usize = 16;

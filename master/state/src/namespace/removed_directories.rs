@@ -10,13 +10,13 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::path::FsPath;
 
-use crate::key::{
+use crate::migrate::levels::Added;
+use crate::store::key::{
     self, AttributesKey, DirectoryExpiryKey, Inode, Key as _, KeyOnly, NextDirectoryExpiry, NextDirectoryExpiryKey,
     RemovedDirectory, RemovedDirectoryKey, Revision, TrashPathKey, TrashTermsKey,
 };
-use crate::migrate::levels::Added;
-use crate::rows::{Rows, RowsError};
-use crate::tx::Tx;
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::Tx;
 
 /// The age in milliseconds below which an empty directory is remembered only if it is the first at its path.
 const YOUNG_MS: i64 = 60_000;

@@ -3,9 +3,9 @@
 use gabion_protocol::ids::Ino;
 
 use super::trashed_trees::Found;
-use crate::key::{AttributesKey, Revision};
-use crate::rows::RowsError;
-use crate::tx::Tx;
+use crate::store::key::{AttributesKey, Revision};
+use crate::store::rows::RowsError;
+use crate::store::tx::Tx;
 
 /// The attribute of the directory in the trash that holds its [`Cursor`].
 pub(crate) const ATTRIBUTE: &str = "\0hidden:restore";

@@ -5,10 +5,10 @@ use gabion_protocol::messages::master::{AttributeChange, FileVersion, InodeRevis
 use gabion_protocol::path::FsPath;
 
 use super::names;
-use crate::commands::reply::Refusal;
-use crate::key::{self, Inode, InodeKey, QuotaKey};
-use crate::rows::{Rows, RowsError};
-use crate::tx::{ApplyError, Tx};
+use crate::store::key::{self, Inode, InodeKey, QuotaKey};
+use crate::store::reply::Refusal;
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::{ApplyError, Tx};
 
 /// Returns the revision of an inode. Every change of content, attributes or names rewrites the inode's row.
 pub(crate) fn of(rows: &dyn Rows, ino: Ino, inode: &Inode) -> Result<InodeRevision, RowsError> {

@@ -18,24 +18,23 @@ use gabion_protocol::limits::{SNAPSHOT_DIRECTORY, SNAPSHOT_MS_MAX};
 use gabion_protocol::messages::master::{AuditAction, Entry, LockEnd, SnapshotInfo};
 use gabion_protocol::path::FsPath;
 
-use super::names;
 use super::symlinks::{self, FinalSymlink, PathEnd, ResolvedPath};
 use super::totals::Weight;
+use super::{audit, names};
 use crate::access::paths::{self, Need};
-use crate::access::{audit, room};
+use crate::access::room;
 use crate::cluster::{events, retention_limit};
-use crate::commands::client_command::{ClientCommand, rules};
-use crate::commands::refusal::SnapshotRefusal;
-use crate::commands::reply::{Outcome, Refusal};
-use crate::history;
 use crate::history::pins::{self, Origin};
-use crate::hooks::Intent;
-use crate::key::{
+use crate::history::{self, lookup};
+use crate::store::client_command::{ClientCommand, rules};
+use crate::store::hooks::Intent;
+use crate::store::key::{
     self, Deadline, Inode, InodeKey, Key, Revision, Snapshot, SnapshotDeadlines, SnapshotKey, SnapshotRef, TotalKey,
 };
-use crate::lookup;
-use crate::rows::{Rows, RowsError};
-use crate::tx::{ApplyError, Tx};
+use crate::store::refusal::SnapshotRefusal;
+use crate::store::reply::{Outcome, Refusal};
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::{ApplyError, Tx};
 
 /// What creating or removing a snapshot needs. It is more than `write`, so that a stolen key cannot destroy the snapshots too.
 pub(crate) const MANAGE: Need = Need::Entry(Right::Manage);

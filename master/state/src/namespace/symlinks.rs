@@ -33,12 +33,11 @@ use gabion_protocol::path::FsPath;
 
 use crate::access::past;
 use crate::access::paths::Need;
-use crate::commands::reply::Refusal;
-use crate::history;
-use crate::key::{self, Body, Dentry, DentryKey, InodeKey, Revision, SnapshotKey};
-use crate::rows::{Rows, Symlinks};
-use crate::tx::ApplyError;
-use crate::versions::slot;
+use crate::history::{self, slot};
+use crate::store::key::{self, Body, Dentry, DentryKey, InodeKey, Revision, SnapshotKey};
+use crate::store::reply::Refusal;
+use crate::store::rows::{Rows, Symlinks};
+use crate::store::tx::ApplyError;
 
 /// How a symlink at the end of a path is treated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -151,7 +150,7 @@ pub(crate) fn resolve_writable(
 }
 
 /// As [`resolve_writable`], and returns what was found on the way.
-pub(super) fn walk_writable(
+pub(crate) fn walk_writable(
     rows: &dyn Rows,
     path: &FsPath,
     last: FinalSymlink,

@@ -9,11 +9,11 @@ use super::permissions::{self, Origin};
 use super::symlinks::{self, FinalSymlink, ResolvedPath};
 use crate::access::inodes;
 use crate::access::paths::Need;
-use crate::commands::reply::{Outcome, Refusal};
-use crate::hooks::Intent;
-use crate::key::{Body, Content, Dentry, DentryKey, Inode};
-use crate::lookup;
-use crate::tx::{ApplyError, Tx};
+use crate::history::lookup;
+use crate::store::hooks::Intent;
+use crate::store::key::{Body, Content, Dentry, DentryKey, Inode};
+use crate::store::reply::{Outcome, Refusal};
+use crate::store::tx::{ApplyError, Tx};
 
 /// Where a file or symlink is to appear, and what may be changed for that.
 #[derive(Debug, Clone, Copy)]
@@ -145,7 +145,7 @@ pub(crate) fn check_target(
 
 /// Returns what is at a path without symlinks. Refuses the command if the directory above is not there, unless it can be
 /// created and `parents` allows that.
-pub(super) fn occupant(tx: &Tx<'_>, path: &FsPath, parents: bool) -> Result<Option<Dentry>, ApplyError> {
+pub(crate) fn occupant(tx: &Tx<'_>, path: &FsPath, parents: bool) -> Result<Option<Dentry>, ApplyError> {
     match names::find(tx.rows(), path) {
         Err(ApplyError::Refused(Refusal::NotFound { path: missing })) if missing == *path || parents => Ok(None),
         found => found.map(Some),

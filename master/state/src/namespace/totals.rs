@@ -10,11 +10,13 @@ use gabion_protocol::limits::{DEPTH_MAX, LINKED_TOTALS_MAX, PATH_BYTES_MAX};
 use gabion_protocol::messages::master::FileTime;
 use gabion_protocol::path::FsPath;
 
-use crate::commands::reply::Refusal;
-use crate::key::{self, Body, Inode, InodeKey, Key, Parent, Total, TotalKey, TrashKey, TrashTotalKey, Value as _};
 use crate::migrate::levels::Added;
-use crate::rows::{Rows, RowsError};
-use crate::tx::{ApplyError, Tx};
+use crate::store::key::{
+    self, Body, Inode, InodeKey, Key, Parent, Total, TotalKey, TrashKey, TrashTotalKey, Value as _,
+};
+use crate::store::reply::Refusal;
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::{ApplyError, Tx};
 
 /// What an inode adds to the totals above: itself and all below it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -52,7 +54,7 @@ impl Weight {
     }
 
     /// Returns the weight of a directory whose total is `total`.
-    pub(super) fn of_directory(total: &Total) -> Self {
+    pub(crate) fn of_directory(total: &Total) -> Self {
         Self {
             files: total.files,
             directories: total.directories + 1,
@@ -150,7 +152,7 @@ pub(crate) fn subtract(tx: &mut Tx<'_>, directory: Ino, weight: Weight) -> Resul
 }
 
 /// Subtracts a subdirectory that a copy omits from the totals of `directory` and all above it, up to the unnamed top of that copy.
-pub(super) fn leave_out(tx: &mut Tx<'_>, mut directory: Ino, weight: Weight) -> Result<(), RowsError> {
+pub(crate) fn leave_out(tx: &mut Tx<'_>, mut directory: Ino, weight: Weight) -> Result<(), RowsError> {
     let mut change = Some(EntryChange {
         time: None,
         subdirectories: -1,

@@ -21,21 +21,19 @@ use super::symlinks::{self, FinalSymlink};
 use super::totals::Weight;
 use super::trash_rows::{count, insert};
 pub(crate) use super::trash_rows::{path_key, terms, total};
-use super::trashed_trees::Found;
-use super::unlinked;
-use super::{entries, names, trashed_trees};
+use super::trashed_trees::{self, Found};
+use super::{audit, entries, hard_links, names, unlinked};
 use crate::access::paths::{self, Need};
-use crate::access::{audit, protection};
-use crate::assertions::deduct;
-use crate::commands::reply::{Outcome, Refusal, VersionRefusal};
-use crate::key::{
+use crate::access::protection;
+use crate::migrate::levels::{Added, predates};
+use crate::store::assertions::deduct;
+use crate::store::key::{
     self, ClockKey, DentryKey, Inode, InodeKey, Key as _, KeyOnly, ReclaimKey, TrashKey, TrashPathKey, TrashRecord,
     TrashTerms, TrashTermsKey,
 };
-use crate::migrate::levels::{Added, predates};
-use crate::posix::hard_links;
-use crate::rows::{Rows, RowsError};
-use crate::tx::{ApplyError, Tx, at_most, if_allowed};
+use crate::store::reply::{Outcome, Refusal, VersionRefusal};
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::{ApplyError, Tx, at_most, if_allowed};
 
 /// Sets how long removals can be undone, unless that is set already.
 pub(crate) fn begin(tx: &mut Tx<'_>, keep_ms: u64) -> Result<Outcome, RowsError> {

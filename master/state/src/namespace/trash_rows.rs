@@ -7,13 +7,12 @@ use gabion_protocol::messages::master::AuditAction;
 use gabion_protocol::path::FsPath;
 
 use super::totals::Weight;
-use super::unlinked;
-use crate::access::audit;
-use crate::key::{
+use super::{audit, unlinked};
+use crate::store::key::{
     self, Inode, TrashKey, TrashPath, TrashPathKey, TrashRecord, TrashTerms, TrashTermsKey, TrashTotal, TrashTotalKey,
 };
-use crate::rows::{Rows, RowsError};
-use crate::tx::Tx;
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::Tx;
 
 /// Returns how long removals can be undone.
 pub(crate) fn terms(rows: &dyn Rows) -> Result<TrashTerms, RowsError> {

@@ -9,11 +9,11 @@ use super::totals::Weight;
 use super::{entries, trash_rows};
 use crate::access::past;
 use crate::access::paths::{self, Need};
-use crate::commands::reply::Refusal;
-use crate::key::{self, DentryKey, Inode, InodeKey, Key as _, TrashKey, TrashPathKey, TrashRecord};
-use crate::lookup;
-use crate::rows::{Rows, RowsError};
-use crate::tx::{ApplyError, Tx};
+use crate::history::lookup;
+use crate::store::key::{self, DentryKey, Inode, InodeKey, Key as _, TrashKey, TrashPathKey, TrashRecord};
+use crate::store::reply::Refusal;
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::{ApplyError, Tx};
 
 /// The most removals of one path that a search examines, from the newest on.
 const REMOVALS_MAX: usize = 100;

@@ -28,21 +28,20 @@ use gabion_protocol::path::FsPath;
 
 use super::totals::Weight;
 use crate::access::inodes;
-use crate::cluster::deadlines;
-use crate::cluster::deadlines::TICK_ROWS_MAX;
-use crate::commands::reply::Outcome;
-use crate::key::{
+use crate::chunks;
+use crate::history::lookup;
+use crate::migrate::levels::Added;
+use crate::store::deadlines::{self, TICK_ROWS_MAX};
+use crate::store::key::{
     self, Body, ClockKey, DentryKey, ExtentKey, FormerPathKey, HistoryKey, Inode, InodeKey, KeptOpen, KeptOpenKey, Key,
     KeyOnly, Parent, Readers, ReadersKey, ReclaimKey, ReclaimProgressKey, Settings, TrashKey, TreeCopyKey, Unlinked,
     UnlinkedKey,
 };
-use crate::lookup;
-use crate::migrate::levels::Added;
-use crate::replication::chunks;
-use crate::rows::{Rows, RowsError};
-use crate::tx::Tx;
+use crate::store::reply::Outcome;
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::Tx;
 
-pub use crate::cluster::deadlines::read_token_ms;
+pub use crate::store::deadlines::read_token_ms;
 
 /// The most inodes that one search examines, whether it looks for files without readers or for holes.
 const SCANNED_MAX: usize = 10 * TICK_ROWS_MAX;
@@ -156,7 +155,7 @@ fn stop_keeping(tx: &mut Tx<'_>, ino: Ino) -> Result<(), RowsError> {
 }
 
 /// Deletes the rows that a file may have from a time when all its names were in removed directories.
-pub(super) fn stop_keeping_linked(tx: &mut Tx<'_>, ino: Ino, inode: &Inode) -> Result<(), RowsError> {
+pub(crate) fn stop_keeping_linked(tx: &mut Tx<'_>, ino: Ino, inode: &Inode) -> Result<(), RowsError> {
     match inode.posix.was_linked {
         true => stop_keeping(tx, ino),
         false => Ok(()),
@@ -256,7 +255,7 @@ pub(crate) fn extend(tx: &mut Tx<'_>, ino: Ino) -> Result<Outcome, RowsError> {
 /// files, the oldest first. Those that a client has asked for since are freed only if `with_readers`. Returns whether
 /// there was too much for one command.
 pub(crate) fn reclaim_early(tx: &mut Tx<'_>, bytes: u64, with_readers: bool) -> Result<Outcome, RowsError> {
-    if crate::recovery::restored::is_open(tx.rows())? {
+    if crate::store::restored::is_open(tx.rows())? {
         return Ok(Outcome::Ticked {
             now: tx.now(),
             more: false,
@@ -314,7 +313,7 @@ pub struct Waiting {
 /// # Errors
 /// [`RowsError`] if the store fails or a row is damaged.
 pub fn waiting(rows: &dyn Rows) -> Result<Waiting, RowsError> {
-    if crate::recovery::restored::is_open(rows)? {
+    if crate::store::restored::is_open(rows)? {
         return Ok(Waiting::default());
     }
     let now = lookup::now(rows)?;
@@ -388,7 +387,7 @@ pub fn has_past_bytes(rows: &dyn Rows, ino: Ino) -> Result<bool, RowsError> {
 pub struct OpenFile {
     /// Its inode.
     pub inode: Inode,
-    /// Whether [`crate::Command::ExtendUnlinked`] must keep the file before a token for it is issued.
+    /// Whether [`crate::apply::command::Command::ExtendUnlinked`] must keep the file before a token for it is issued.
     pub needs_extension: bool,
 }
 

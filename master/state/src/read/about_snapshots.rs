@@ -9,14 +9,14 @@ use gabion_protocol::path::FsPath;
 
 use crate::access::past;
 use crate::access::paths::{self, Need};
-use crate::commands::reply::Refusal;
-use crate::key::{self, Deadline, Dentry, Key, Now, ScheduleKey, SnapshotKey};
+use crate::history::{self, lookup};
 use crate::namespace::names;
 use crate::namespace::snapshots::{Place, ResolvedEntry, info, resolve};
 use crate::namespace::symlinks::{self, FinalSymlink};
-use crate::rows::{Rows, RowsError};
-use crate::tx::ApplyError as ReadError;
-use crate::{history, lookup};
+use crate::store::key::{self, Deadline, Dentry, Key, Now, ScheduleKey, SnapshotKey};
+use crate::store::reply::Refusal;
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::ApplyError as ReadError;
 
 /// State time lags behind, and a lock has a margin for that. A date is shown unchanged unless an outage has delayed it by more than this.
 const LAG_MS: u64 = 60_000;

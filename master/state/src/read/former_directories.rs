@@ -6,13 +6,13 @@ use gabion_protocol::path::FsPath;
 
 use super::ReadError;
 use crate::access::past;
-use crate::commands::reply::Refusal;
-use crate::key::{self, AttributesKey, InodeKey, Key as _, RemovedDirectoryKey};
+use crate::features::versions::directories::Remembered;
+use crate::history::slot::Slot;
 use crate::namespace::symlinks::{self, FinalSymlink, PathEnd};
 use crate::namespace::{removed_directories, trashed_trees};
-use crate::rows::Rows;
-use crate::versions::Slot;
-use crate::versions::directories::Remembered;
+use crate::store::key::{self, AttributesKey, InodeKey, Key as _, RemovedDirectoryKey};
+use crate::store::reply::Refusal;
+use crate::store::rows::Rows;
 
 /// The most paths in one page of [`list`], and about the most bytes that they have.
 const PAGE_ENTRIES: usize = 100;

@@ -9,15 +9,15 @@ use gabion_protocol::path::FsPath;
 use super::{Place, ReadError, now, resolve};
 use crate::access::inodes;
 use crate::access::paths::Need;
-use crate::commands::reply::Refusal;
-use crate::key::{self, Body, InodeKey, TrashKey};
-use crate::lookup;
-use crate::mirrors::guard;
+use crate::features::mirror_guard;
+use crate::history::lookup;
 use crate::namespace::symlinks::{self, FinalSymlink};
-use crate::namespace::unlinked::Top;
-use crate::namespace::{names, targets, unlinked};
-use crate::rows::{Rows, RowsError};
-use crate::tx::if_allowed;
+use crate::namespace::unlinked::{self, Top};
+use crate::namespace::{names, targets};
+use crate::store::key::{self, Body, InodeKey, TrashKey};
+use crate::store::reply::Refusal;
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::if_allowed;
 
 /// A file that is to be read, with the handle by which the client finds it again.
 #[derive(Debug, Clone)]
@@ -40,7 +40,7 @@ impl Opened {
         if let Some(ino) = ino
             && at.is_some()
             && top == self.handle.base
-            && guard::any_within_as_of(rows, vec![ino], &[top].into(), at)?
+            && mirror_guard::any_within_as_of(rows, vec![ino], &[top].into(), at)?
         {
             self.place = Place::read(rows, ino, at)?;
         }

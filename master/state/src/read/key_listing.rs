@@ -18,10 +18,10 @@ use gabion_protocol::messages::master::{
 use gabion_protocol::path::{FsPath, check_name};
 
 use super::{Place, ReadError, metadata, page_limit, resolve};
-use crate::commands::reply::Refusal;
 use crate::history;
-use crate::key::{self, AttributesKey, Body, Dentry, DentryKey, Key as _, Revision, TotalKey};
-use crate::rows::{Rows, RowsError};
+use crate::store::key::{self, AttributesKey, Body, Dentry, DentryKey, Key as _, Revision, TotalKey};
+use crate::store::reply::Refusal;
+use crate::store::rows::{Rows, RowsError};
 
 /// Most names that are read from a directory at a time.
 const SCAN_NAMES_MAX: usize = 256;

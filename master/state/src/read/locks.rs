@@ -6,15 +6,15 @@ use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::{GrantChange, LockProbe};
 
 use super::ReadError;
-use crate::key::LockHolder;
-use crate::locks::grants::{self, Grants};
-use crate::locks::holders;
-use crate::rows::Rows;
+use crate::features::locks::grants::{self, Grants};
+use crate::features::locks::holders;
+use crate::store::key::LockHolder;
+use crate::store::rows::Rows;
 
 /// Returns the row of `holder`, if it exists and belongs to `key`.
 ///
 /// # Errors
-/// [`crate::Refusal::HolderEnded`], or [`ReadError::Rows`].
+/// [`crate::store::reply::Refusal::HolderEnded`], or [`ReadError::Rows`].
 pub fn check_holder(rows: &dyn Rows, key: &Identity, holder: HolderId) -> Result<LockHolder, ReadError> {
     holders::own(rows, key, holder)
 }
@@ -31,7 +31,7 @@ pub fn plan_grant(rows: &dyn Rows, key: &Identity, change: &GrantChange) -> Resu
 /// a lock that it could be granted.
 ///
 /// # Errors
-/// [`crate::Refusal::HolderEnded`], the denial, or [`ReadError::Rows`].
+/// [`crate::store::reply::Refusal::HolderEnded`], the denial, or [`ReadError::Rows`].
 pub fn probed_grants(rows: &dyn Rows, key: &Identity, probe: &LockProbe) -> Result<Grants, ReadError> {
     holders::own(rows, key, probe.holder)?;
     let right = match probe.waits && probe.range.is_exclusive {

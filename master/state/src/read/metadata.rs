@@ -14,17 +14,18 @@ use gabion_protocol::permissions::is_shown_by_mounts;
 use super::handles::own_name;
 use super::{Place, ReadError, absolute, children, inode, snapshot_list};
 use crate::access::inodes;
-use crate::key::{
-    self, AttributesKey, Delegation, DelegationKey, DentryKey, Inode, InodeKey, Key as _, Parent, Total, TotalKey,
-};
+use crate::features::versions::transfer;
+use crate::features::write_back::backlogs;
+use crate::history::{self, lookup};
 use crate::migrate::levels::{Added, predates};
 use crate::namespace::snapshots::{self, ResolvedEntry};
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::namespace::{arrival, revisions};
-use crate::rows::{Rows, RowsError};
-use crate::versions::transfer;
-use crate::write_back::backlogs;
-use crate::{Refusal, history, lookup};
+use crate::store::key::{
+    self, AttributesKey, Delegation, DelegationKey, DentryKey, Inode, InodeKey, Key as _, Parent, Total, TotalKey,
+};
+use crate::store::reply::Refusal;
+use crate::store::rows::{Rows, RowsError};
 
 /// The most entries in the answer to a walk. For a confined key, each one is resolved from the root.
 const WALK_ENTRIES_MAX: usize = 32;

@@ -2,12 +2,14 @@
 //! command.
 
 pub mod about_snapshots;
+pub(crate) mod forecast;
 pub mod former_directories;
 mod handles;
 pub mod key_listing;
 pub mod locks;
 pub mod metadata;
 pub mod rights;
+pub mod space;
 mod trash_listing;
 pub mod versions;
 
@@ -20,27 +22,27 @@ use gabion_protocol::messages::master::{
 };
 use gabion_protocol::path::FsPath;
 
-use super::access::inodes;
-use super::access::paths::{self, Need};
-use super::commands::reply::Refusal;
-use super::history;
-use super::key::{
+use crate::access::inodes;
+use crate::access::paths::{self, Need};
+use crate::history;
+use crate::history::lookup::extent_before;
+use crate::namespace::snapshots::{self, ResolvedEntry};
+use crate::namespace::symlinks::{self, FinalSymlink, PathEnd};
+use crate::namespace::{quotas, trash};
+use crate::store::key::{
     self, Chunk, ChunkKey, CountersKey, DentryKey, Extent, ExtentKey, INO_FIRST, InodeKey, Key, ReclaimKey, ReplyKey,
     Revision, SnapshotKey, Total, TotalKey, TrashRecord, TrashTerms, TrashTermsKey,
 };
-use super::lookup::extent_before;
-use super::namespace::snapshots::{self, ResolvedEntry};
-use super::namespace::symlinks::{self, FinalSymlink, PathEnd};
-use super::namespace::{quotas, trash};
-use super::rows::{Rows, RowsError};
-pub use super::tx::ApplyError as ReadError;
+use crate::store::reply::Refusal;
+use crate::store::rows::{Rows, RowsError};
+pub use crate::store::tx::ApplyError as ReadError;
 
-pub use super::lookup::{cluster, entry, entry_at, is_upgraded, level, now, path_of, upload};
-pub use super::namespace::snapshots::Place;
-pub use super::replication::chunk_lookup::{
+pub use crate::chunks::chunk_lookup::{
     chunk, chunk_info, chunks, damage, damage_reports, damage_reports_after, damaged, degraded, drop_orders,
     drop_orders_in_turn, held, is_damaged, server, servers,
 };
+pub use crate::history::lookup::{cluster, entry, entry_at, is_upgraded, level, now, path_of, upload};
+pub use crate::namespace::snapshots::Place;
 pub use about_snapshots::snapshots;
 pub use handles::{Opened, absolute, handle_of, inode, open, own_upload, stat_inode};
 
@@ -181,7 +183,7 @@ fn children(rows: &dyn Rows, path: &FsPath, after: Option<&str>, limit: u32) -> 
     let more = key::cut(&mut names, limit);
     let mut entries = Vec::with_capacity(names.len());
     let live = names.iter().filter(|_| at.is_none()).map(|(_, dentry)| dentry.ino);
-    let mut scanned = super::lookup::neighbouring_inodes(rows, live.collect())?;
+    let mut scanned = history::lookup::neighbouring_inodes(rows, live.collect())?;
     for (DentryKey { name, .. }, key::Dentry { ino, .. }) in names {
         let place = match scanned.remove(&ino) {
             Some(inode) => Place {
@@ -273,7 +275,7 @@ pub fn quota(rows: &dyn Rows, path: &FsPath) -> Result<QuotaReport, ReadError> {
 /// # Errors
 /// As [`quota`].
 pub fn growth_left(rows: &dyn Rows, path: &FsPath, overwrites: bool) -> Result<Option<u64>, ReadError> {
-    crate::versions::forecast::growth_left(rows, path, overwrites)
+    forecast::growth_left(rows, path, overwrites)
 }
 
 /// Returns at most `limit` entries of the trash after `after`; those that will be deleted first come first. A

@@ -10,8 +10,8 @@ use gabion_protocol::ids::{Ino, StateTime};
 use gabion_protocol::path::FsPath;
 
 use crate::access::paths::{self, Need};
-use crate::key::{self, Key as _, ReclaimKey, Revision, TrashKey, TrashPathKey, TrashRecord};
-use crate::rows::{Rows, RowsError};
+use crate::store::key::{self, Key as _, ReclaimKey, Revision, TrashKey, TrashPathKey, TrashRecord};
+use crate::store::rows::{Rows, RowsError};
 
 /// The most removals that are sorted for one page.
 const SORTED_MAX: usize = 8192;

@@ -15,10 +15,10 @@ use gabion_protocol::path::FsPath;
 use super::key_listing::{self, Budget};
 use super::{ReadError, metadata, page_limit};
 use crate::access::past;
-use crate::commands::reply::{Refusal, VersionRefusal};
+use crate::history::slot::{self, Slot};
 use crate::namespace::symlinks::{self, FinalSymlink};
-use crate::rows::{Rows, RowsError};
-use crate::versions::slot::{self, Slot};
+use crate::store::reply::{Refusal, VersionRefusal};
+use crate::store::rows::{Rows, RowsError};
 
 /// Returns the version `id` at `path`, or the newest one, with the path at which it is stored.
 ///
@@ -107,7 +107,7 @@ pub fn list(rows: &dyn Rows, path: &FsPath, query: &KeyQuery, budget: Budget) ->
         }
     }
     let mut versions: Vec<_> = merged.into_values().collect();
-    if crate::key::cut(&mut versions, page_limit(query.limit, LIST_PAGE_MAX)) {
+    if crate::store::key::cut(&mut versions, page_limit(query.limit, LIST_PAGE_MAX)) {
         next = versions.last().map(ListedVersion::position);
     }
     let mut previous = resumed.passed_latest;

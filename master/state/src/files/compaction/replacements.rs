@@ -6,7 +6,7 @@
 use gabion_protocol::checksum;
 use gabion_protocol::messages::master::Seal;
 
-use crate::key::{Compaction, Extent, Revision};
+use crate::store::key::{Compaction, Extent, Revision};
 
 /// The most extents that one log entry examines **[format]**. Further ones keep their old chunks until the next compaction.
 pub(super) const EXAMINED_MAX: usize = 4000;

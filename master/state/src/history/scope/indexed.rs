@@ -10,8 +10,10 @@ use std::rc::Rc;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::DEPTH_MAX;
 
-use crate::key::{self, DirectoryPinsKey, HistoryKey, Inode, InodeKey, Key as _, Revision, SnapshotRef, Value as _};
-use crate::rows::{Rows, RowsError};
+use crate::store::key::{
+    self, DirectoryPinsKey, HistoryKey, Inode, InodeKey, Key as _, Revision, SnapshotRef, Value as _,
+};
+use crate::store::rows::{Rows, RowsError};
 
 pub(super) struct IndexedScope<'a> {
     inodes: &'a dyn Rows,

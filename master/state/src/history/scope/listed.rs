@@ -7,8 +7,8 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::DEPTH_MAX;
 
 use crate::history::read::get;
-use crate::key::{self, Inode, InodeKey, Parent, Revision, SnapshotRef};
-use crate::rows::{Rows, RowsError};
+use crate::store::key::{self, Inode, InodeKey, Parent, Revision, SnapshotRef};
+use crate::store::rows::{Rows, RowsError};
 
 /// Says which inodes were below the directory of which snapshot. It remembers the answers while one command asks.
 pub(super) struct ListedScope<'a> {

@@ -9,8 +9,8 @@ use gabion_protocol::ids::Ino;
 
 use self::indexed::IndexedScope;
 use self::listed::ListedScope;
-use crate::key::{self, Revision, SnapshotRef, SnapshotRefs, SnapshotRefsKey};
-use crate::rows::{Rows, RowsError};
+use crate::store::key::{self, Revision, SnapshotRef, SnapshotRefs, SnapshotRefsKey};
+use crate::store::rows::{Rows, RowsError};
 
 /// Answers questions about what the pins see, and remembers the rows that it has read.
 pub(crate) struct SnapshotScope<'a>(Option<Form<'a>>);

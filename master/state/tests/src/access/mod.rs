@@ -10,7 +10,8 @@ use gabion_protocol::messages::master::{
 use gabion_protocol::messages::{DecodeError, decode};
 
 use super::*;
-use gabion_state::access::{audit, keys};
+use gabion_state::access::keys;
+use gabion_state::audit;
 use gabion_state::events::note;
 
 #[cfg(test)]

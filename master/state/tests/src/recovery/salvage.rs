@@ -4,7 +4,7 @@ use gabion_protocol::messages::master::{ChunkStanding, FoundChunk, SalvageStep, 
 
 use crate::*;
 use gabion_state::key::{ChunkKey, ClusterKey, Phase, Value as _};
-use gabion_state::recovery::salvage::lookup;
+use gabion_state::salvage::lookup;
 
 /// The counters of the chunks that the masters of [`forgetful`] have lost.
 const LOST: std::ops::Range<u64> = 50..100;

@@ -376,7 +376,7 @@ fn the_audit_trail_of_a_file_shows_its_deleted_versions() {
         path: Some(path("/v/d/f")),
         ..AuditQuery::default()
     };
-    let page = gabion_state::access::audit::page(&world.machine.rows, &query, world.wall_ms, usize::MAX).unwrap();
+    let page = audit::page(&world.machine.rows, &query, world.wall_ms, usize::MAX).unwrap();
     let are_versions = page
         .records
         .iter()

@@ -1,0 +1,55 @@
+//! Decides which grants of a guest count. This runs for each of its requests, so it only walks the paths of those grants.
+
+use gabion_protocol::access::DirectoryGrant;
+use gabion_protocol::ids::Ino;
+use gabion_protocol::path::FsPath;
+
+use crate::history::lookup;
+use crate::store::key::{self, DentryKey, Takeover, TakeoverKey};
+use crate::store::rows::{Rows, RowsError};
+
+/// Returns the takeover of the innermost directory on `path` that has one with the cluster `tag`.
+pub(crate) fn covering(rows: &dyn Rows, tag: u32, path: &FsPath) -> Result<Option<Takeover>, RowsError> {
+    let (mut root, mut names, mut found) = (Ino::ROOT, path.names(), None);
+    loop {
+        found = key::get(rows, &TakeoverKey { root, tag })?.or(found);
+        let next = names.next().map(|name| key::get(rows, &DentryKey::new(root, name)));
+        match next.transpose()?.flatten() {
+            Some(dentry) => root = dentry.ino,
+            None => return Ok(found),
+        }
+    }
+}
+
+/// Returns those `grants` of a guest from the cluster `tag` that count now, and their counterparts in rehearsals.
+pub(crate) fn effective(
+    rows: &dyn Rows,
+    tag: u32,
+    grants: Vec<DirectoryGrant>,
+) -> Result<Vec<DirectoryGrant>, RowsError> {
+    let mut found = Vec::new();
+    for grant in grants {
+        let Some(takeover) = covering(rows, tag, &grant.path)? else {
+            continue;
+        };
+        if let Some(rehearsal) = &takeover.rehearsal
+            && let Some(path) = path_of(rows, rehearsal.top)?.and_then(|top| below(&top, &grant.path))
+        {
+            found.push(DirectoryGrant { path, ..grant });
+        }
+        found.extend(takeover.is_active.then_some(grant));
+    }
+    found.sort_by(|one, other| one.path.cmp(&other.path));
+    Ok(found)
+}
+
+/// Returns the path of `directory`, unless it was removed.
+pub(crate) fn path_of(rows: &dyn Rows, directory: Ino) -> Result<Option<FsPath>, RowsError> {
+    let path = lookup::path_of(rows, directory)?;
+    Ok(path.and_then(|path| FsPath::parse(&path).ok()))
+}
+
+/// Returns the place of `path` if it begins at `top`, unless that is too long.
+pub(crate) fn below(top: &FsPath, path: &FsPath) -> Option<FsPath> {
+    path.names().try_fold(top.clone(), |above, name| above.join(name).ok())
+}

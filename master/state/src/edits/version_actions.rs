@@ -1,0 +1,119 @@
+//! The edits that name a version, or add a delete marker.
+
+use gabion_protocol::access::Right;
+use gabion_protocol::ids::Ino;
+use gabion_protocol::messages::master::{AttributeFilter, AuditAction, VersionAction, VersionId};
+use gabion_protocol::path::FsPath;
+
+use crate::access::{inodes, protection};
+use crate::cluster::retention_limit;
+use crate::features::versions::{archive, large_moves, large_restores, retention, rules, succession};
+use crate::history::slot::{self, Found, Slot};
+use crate::namespace::{names, trash};
+use crate::read::metadata;
+use crate::store::invocation::Purpose;
+use crate::store::key::Deadline;
+use crate::store::reply::{Outcome, VersionRefusal};
+use crate::store::rows::RowsError;
+use crate::store::tx::{ApplyError, Tx, if_allowed};
+
+/// Returns the file with which the precondition of `action` at `path` is compared.
+pub(crate) fn subject(tx: &Tx<'_>, path: &FsPath, action: VersionAction) -> Result<Option<Ino>, RowsError> {
+    let found = match action {
+        VersionAction::Update(id) | VersionAction::Delete { id, .. } => slot::find(tx.rows(), path, Some(id))?,
+        VersionAction::AddMarker | VersionAction::AddMarkerWithoutTrash | VersionAction::CheckRetention { .. } => {
+            slot::current(tx.rows(), path)?
+        }
+        VersionAction::MovePart { .. } | VersionAction::RestorePart { .. } => {
+            return Ok(if_allowed(names::find(tx.rows(), path))?.map(|entry| entry.ino));
+        }
+    };
+    Ok(found.map(|found| found.ino))
+}
+
+/// Carries out `action` at a path without symlinks. Only an update, an imported marker, a finished move and a finished restore return
+/// an entry, which then gets the edit's attributes.
+pub(crate) fn run(tx: &mut Tx<'_>, path: &FsPath, action: VersionAction) -> Result<Outcome, ApplyError> {
+    let slot = Slot::of(tx.rows(), path)?;
+    match action {
+        VersionAction::Update(id) => {
+            let found = require(tx, path, Some(id))?;
+            if let Some(slot) = slot.filter(|_| found.version.is_old) {
+                inodes::require(tx.rows(), slot.root, Right::Write)?;
+            }
+            names::answer(tx, path, found.ino)
+        }
+        VersionAction::Delete { id, bypass_governance } => {
+            let found = require(tx, path, Some(id))?;
+            let deleted = describe(tx, &found)?;
+            match slot {
+                Some(slot) => delete(tx, &slot, &found, bypass_governance)?,
+                None => {
+                    trash::require_to_bypass(tx, path, found.ino)?;
+                    names::discard(tx, found.ino, path, AuditAction::Remove)?;
+                }
+            }
+            Ok(deleted)
+        }
+        VersionAction::AddMarker | VersionAction::AddMarkerWithoutTrash => {
+            let slot = slot.ok_or(VersionRefusal::NotVersioned)?;
+            add_marker(tx, &slot, action == VersionAction::AddMarker)?;
+            let marker = require(tx, path, None)?;
+            match tx.command.edit.original {
+                Some(_) => names::answer(tx, path, marker.ino),
+                None => describe(tx, &marker),
+            }
+        }
+        VersionAction::CheckRetention { until_ms } => {
+            let now = tx.client_clocks();
+            retention_limit::check(tx, Deadline::at(now, until_ms).remaining_ms(now)).map(|()| Outcome::Done)
+        }
+        VersionAction::MovePart { source, replace } => large_moves::step(tx, source, path, replace),
+        VersionAction::RestorePart { source } => large_restores::step(tx, source, path),
+    }
+}
+
+fn add_marker(tx: &mut Tx<'_>, slot: &Slot, uses_trash: bool) -> Result<(), ApplyError> {
+    let path = &slot.path;
+    if !uses_trash
+        && slot.settings.is_suspended
+        && let Some(null) = slot::find(tx.rows(), path, Some(VersionId::Null))?
+        && null.version.is_old
+    {
+        protection::require(tx, path)?;
+        archive::destroy(tx, slot, &null)?;
+    }
+    let Some(current) = slot::current(tx.rows(), path)? else {
+        return succession::add_marker(tx, slot);
+    };
+    tx.command.purpose = Purpose::Removal;
+    if !uses_trash {
+        trash::require_to_bypass(tx, path, current.ino)?;
+    }
+    if !uses_trash || rules::govern_removal(tx, path, current.ino)? {
+        return names::discard(tx, current.ino, path, AuditAction::Remove).map(drop);
+    }
+    let wall_ms = tx.client_clocks().wall_ms;
+    trash::put(tx, path, false, wall_ms)?;
+    // A draft may have left no marker. If there is one, it is the null version, and this replaces it.
+    succession::add_marker(tx, slot)
+}
+
+fn delete(tx: &mut Tx<'_>, slot: &Slot, found: &Found, bypass_governance: bool) -> Result<(), ApplyError> {
+    inodes::require(tx.rows(), slot.root, protection::right_to_destroy(tx))?;
+    retention::check_unlocked(tx, slot, &found.version, bypass_governance)?;
+    archive::destroy(tx, slot, found)?;
+    match slot::find(tx.rows(), &slot.path, None)? {
+        Some(newest) if newest.version.is_old && !newest.version.is_marker => archive::make_current(tx, slot, &newest),
+        Some(_) | None => Ok(()),
+    }
+}
+
+fn require(tx: &Tx<'_>, path: &FsPath, id: Option<VersionId>) -> Result<Found, ApplyError> {
+    Ok(slot::find(tx.rows(), path, id)?.ok_or(VersionRefusal::NoSuchVersion)?)
+}
+
+fn describe(tx: &Tx<'_>, found: &Found) -> Result<Outcome, ApplyError> {
+    let described = metadata::of_inode(tx.rows(), found.ino, false, &AttributeFilter::None.and_versions())?;
+    Ok(Outcome::Metadata(Box::new(described)))
+}

@@ -1,0 +1,151 @@
+//! An operator's changes to what keys may do.
+
+use std::collections::BTreeSet;
+
+use gabion_protocol::access::{DirectoryGrant, Right, history_of};
+use gabion_protocol::health::Event;
+use gabion_protocol::keys::{Identity, Role, is_key_name, split_delegate, split_guest};
+use gabion_protocol::limits::{GRANT_PATH_BYTES_MAX, GRANTS_MAX, KEYS_PER_CHANGE_MAX};
+use gabion_protocol::messages::master::KeyChange;
+
+use crate::access::{guest_grants, keys};
+use crate::cluster::events::{self, HealthChange};
+use crate::features::locks::holders;
+use crate::migrate::levels::{Added, predates};
+use crate::store::key::{self, AccessPolicyKey, KeyRestriction, KeyRestrictionKey, KeyUsesKey, SuspensionKey};
+use crate::store::reply::{MirrorRefusal, Outcome, Refusal};
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::{ApplyError, Tx, at_most};
+
+/// What a change does to one key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KeyEffect {
+    /// The holder of the key.
+    pub holder: Identity,
+    /// The restrictions before the change.
+    pub old: KeyRestriction,
+    /// The restrictions after it.
+    pub new: KeyRestriction,
+}
+
+/// Makes `change` for the operator `by`, and stores `event` if anything has changed.
+pub(crate) fn apply(tx: &mut Tx<'_>, by: &Identity, change: &KeyChange, event: &Event) -> Result<Outcome, ApplyError> {
+    let old_policy = keys::policy(tx.rows())?.unwrap_or_default();
+    let (mut policy, mut has_changed) = (old_policy, false);
+    for KeyEffect { holder, old, new } in effects(tx.rows(), by, change)? {
+        if matches!(change, KeyChange::Revoke(_)) {
+            holders::end_all(tx, |mount| mount.key == holder)?;
+        }
+        if new != old {
+            policy.confined_keys += u64::from(old.grants.is_none() && new.grants.is_some());
+            tx.put(&KeyRestrictionKey(holder), &new);
+            has_changed = true;
+        }
+    }
+    if let KeyChange::Default(default) = change {
+        policy.default = *default;
+    }
+    if !has_changed && policy == old_policy {
+        return Ok(Outcome::Done);
+    }
+    policy.version = tx.moment().0;
+    tx.put(&AccessPolicyKey, &policy);
+    events::record(tx, event, &HealthChange::Nothing)
+}
+
+/// Ends the suspension of the client keys for the operator `by`, and stores `event` if there was one.
+pub(crate) fn resume(tx: &mut Tx<'_>, by: &Identity, event: &Event) -> Result<Outcome, ApplyError> {
+    if keys::restriction(tx.rows(), by)?.is_revoked {
+        return Err(Refusal::KeyRevoked { key: by.clone() }.into());
+    }
+    if !keys::are_clients_suspended(tx.rows())? {
+        return Ok(Outcome::Done);
+    }
+    tx.delete(&SuspensionKey);
+    events::record(tx, event, &HealthChange::Nothing)
+}
+
+/// Returns what `change` would do to each key that it names, or refuses it.
+pub fn effects(rows: &dyn Rows, by: &Identity, change: &KeyChange) -> Result<Vec<KeyEffect>, ApplyError> {
+    // Two operators must not both succeed in revoking each other.
+    if keys::restriction(rows, by)?.is_revoked {
+        return Err(Refusal::KeyRevoked { key: by.clone() }.into());
+    }
+    let mut holders: BTreeSet<Identity> = match change {
+        KeyChange::Grant { names, .. } | KeyChange::Withdraw { names, .. } => {
+            at_most(names.len(), KEYS_PER_CHANGE_MAX)?;
+            let role = Role::Client;
+            names.iter().cloned().map(|id| Identity { role, id }).collect()
+        }
+        KeyChange::Revoke(key) if key == by || key.role == Role::Master => return Err(Refusal::NotRevocable.into()),
+        KeyChange::Revoke(key) => [key.clone()].into(),
+        KeyChange::Default(_) => BTreeSet::new(),
+    };
+    // After a promotion, operators call a guest by its usual name. That is ambiguous only if a key of this cluster has used it.
+    for holder in holders.clone() {
+        for guest in keys::namesakes(rows, &holder)? {
+            if key::get(rows, &KeyUsesKey(holder.clone()))?.is_none() && fits(rows, &guest, change)? {
+                holders.insert(guest);
+            }
+        }
+    }
+    let has_guests = !predates(rows, Added::Takeover)?;
+    let has_delegates = !predates(rows, Added::SignIn)?;
+    let has_histories = !predates(rows, Added::TreeRestores)?;
+    let effect = |holder: Identity| {
+        let is_guest = has_guests && holder.role == Role::Client && split_guest(&holder.id).is_some();
+        let is_delegate = has_delegates && holder.role == Role::Client && split_delegate(&holder.id).is_some();
+        if !is_key_name(&holder.id) && !is_guest && !is_delegate {
+            return Err(Refusal::KeyName.into());
+        }
+        if !fits(rows, &holder, change)? {
+            return Err(MirrorRefusal::OutsideMirror.into());
+        }
+        let old = keys::restriction(rows, &holder)?;
+        let new = changed(&holder, old.clone(), change, has_histories)?;
+        Ok(KeyEffect { holder, old, new })
+    };
+    holders.into_iter().map(effect).collect()
+}
+
+/// Returns `false` if `holder` is a guest, and `change` would grant it a directory outside its mirrors.
+fn fits(rows: &dyn Rows, holder: &Identity, change: &KeyChange) -> Result<bool, RowsError> {
+    match (change, split_guest(&holder.id)) {
+        (KeyChange::Grant { path, .. }, Some((_, tag))) => Ok(guest_grants::covering(rows, tag, path)?.is_some()),
+        _ => Ok(true),
+    }
+}
+
+/// Returns the restrictions of `holder` after `change`. `has_histories` says whether a history can be granted.
+fn changed(
+    holder: &Identity,
+    mut row: KeyRestriction,
+    change: &KeyChange,
+    has_histories: bool,
+) -> Result<KeyRestriction, Refusal> {
+    match change {
+        KeyChange::Grant { path, right, .. } => {
+            let is_history = has_histories && *right == Right::Read && history_of(path).is_some();
+            if path.is_in_snapshot() && !is_history {
+                return Err(Refusal::InSnapshot { path: path.clone() });
+            }
+            let grants = row.grants.get_or_insert_default();
+            grants.retain(|grant| grant.path != *path);
+            let (path, right) = (path.clone(), *right);
+            grants.push(DirectoryGrant { path, right });
+            grants.sort_by(|one, other| one.path.cmp(&other.path));
+            let bytes: usize = grants.iter().map(|grant| grant.path.as_str().len()).sum();
+            if grants.len() > GRANTS_MAX || bytes > GRANT_PATH_BYTES_MAX {
+                return Err(Refusal::TooManyGrants { key: holder.id.clone() });
+            }
+        }
+        KeyChange::Withdraw { path, .. } => {
+            if let Some(grants) = &mut row.grants {
+                grants.retain(|grant| grant.path != *path && history_of(&grant.path).as_ref() != Some(path));
+            }
+        }
+        KeyChange::Revoke(_) => row.is_revoked = true,
+        KeyChange::Default(_) => {}
+    }
+    Ok(row)
+}

@@ -1,0 +1,318 @@
+//! Changes the entries of a target's directory.
+//!
+//! An entry that is removed or replaced is first *parked* under a temporary name. A later step can therefore still move it, or anything
+//! below it, to a new place, and renames need no particular order. Parked entries are deleted at the end of the round.
+//!
+//! An entry from a subdirectory loses the protection of the directories above it, so it is parked in a private directory. An entry of
+//! the top directory is parked there, because its paths might not fit one level deeper.
+
+use gabion_protocol::ids::Ino;
+use gabion_protocol::limits::HARD_LINKS_MAX;
+use gabion_protocol::messages::master::mirrors::{EntryChange, NewFile, NodeKind, Placement};
+use gabion_protocol::messages::master::{AuditAction, UploadOptions};
+use gabion_protocol::path::FsPath;
+
+use super::kept::{self, Kept};
+use super::retained::Start;
+use super::{nodes, outside_links};
+use crate::features::mirror_guard;
+use crate::features::versions::object_metadata::ObjectMetadata;
+use crate::files::uploads;
+use crate::history;
+use crate::namespace::totals::Weight;
+use crate::namespace::{entries, names, symlinks};
+use crate::store::key::{self, AttributesKey, Body, DentryKey, Inode, InodeKey, Key as _, Revision, Total, TotalKey};
+use crate::store::reply::Refusal;
+use crate::store::tx::{ApplyError, Tx};
+
+/// The most entries that one command deletes **[format]**.
+const SWEPT_MAX: usize = 400;
+/// The generation of a new file until it is complete. No cache must mistake a part of the file for the generation that it gets then.
+const UNFINISHED_GENERATION: u32 = 1 << 31;
+
+/// A target's directory during a round.
+pub(super) struct Tree {
+    pub(super) root: Ino,
+    path: FsPath,
+    pub(super) start: Start,
+    /// The beginning of the names of parked entries.
+    parked: String,
+    pub(super) wall_ms: i64,
+}
+
+fn join(directory: &FsPath, name: &str) -> Result<FsPath, Refusal> {
+    directory.join(name).map_err(|_| Refusal::PathsTooLong)
+}
+
+impl Tree {
+    /// Returns the directory `root` for the round that `began` at this revision.
+    pub(super) fn new(tx: &Tx<'_>, root: Ino, start: Start, began: u64, wall_ms: i64) -> Result<Self, ApplyError> {
+        let (path, parked) = (
+            names::absolute(tx.rows(), root, &FsPath::root())?,
+            format!(".mirror-{began}-"),
+        );
+        Ok(Self {
+            root,
+            path,
+            start,
+            parked,
+            wall_ms,
+        })
+    }
+
+    /// Returns the live inode at `path`. Symlinks are never followed.
+    pub(super) fn find(&self, tx: &Tx<'_>, path: &FsPath) -> Result<Ino, ApplyError> {
+        self.find_as_of(tx, path, None)
+    }
+
+    /// Returns the inode that had `path` at the revision `at`, or the live one.
+    pub(super) fn find_as_of(&self, tx: &Tx<'_>, path: &FsPath, at: Option<Revision>) -> Result<Ino, ApplyError> {
+        // The old values of what this command has changed reach the history only at its end.
+        let rows = if at.is_some() { tx.base() } else { tx.rows() };
+        path.names().try_fold(self.root, |directory, name| {
+            let dentry = history::get(rows, &DentryKey::new(directory, name), at)?;
+            Ok(dentry.ok_or_else(|| Refusal::NotFound { path: path.clone() })?.ino)
+        })
+    }
+
+    /// Changes the entry at `path`, and returns the inode that is there afterwards.
+    pub(super) fn change(
+        &self,
+        tx: &mut Tx<'_>,
+        path: &FsPath,
+        change: &EntryChange,
+        new_file: Option<NewFile>,
+    ) -> Result<Option<Ino>, ApplyError> {
+        let ino = match &change.placement {
+            Placement::Kept => Some(self.find(tx, path)?),
+            placement => self.replace(tx, path, placement, new_file)?,
+        };
+        if let Some(ino) = ino
+            && outside_links::separate(tx, self.root, ino)?
+        {
+            self.drop_stray_version(tx, ino)?;
+        }
+        if let Some((ino, node)) = ino.zip(change.node.as_deref()) {
+            let inode = tx.require(&InodeKey(ino))?;
+            self.start.check_state(tx, (ino, &inode), node.versions)?;
+            let metadata = ObjectMetadata::of(tx, &tx.get(&AttributesKey(ino))?.unwrap_or_default());
+            nodes::set(tx, path, ino, node, self.wall_ms)?;
+            if metadata.is_replaced_by(tx, &tx.get(&AttributesKey(ino))?.unwrap_or_default()) {
+                self.start.keep(tx, ino)?;
+            }
+        }
+        Ok(ino)
+    }
+
+    /// Removes the version number of a file that has lost its last versioned name. The source does not report that.
+    fn drop_stray_version(&self, tx: &mut Tx<'_>, ino: Ino) -> Result<(), ApplyError> {
+        let mut inode = tx.require(&InodeKey(ino))?;
+        if outside_links::has_stray_version(tx, &inode)? {
+            self.start.keep(tx, ino)?;
+            inode.versions = None;
+            tx.put_changed(ino, &mut inode);
+        }
+        Ok(())
+    }
+
+    fn replace(
+        &self,
+        tx: &mut Tx<'_>,
+        path: &FsPath,
+        placement: &Placement,
+        new_file: Option<NewFile>,
+    ) -> Result<Option<Ino>, ApplyError> {
+        let (above, name) = path.parent_and_name().ok_or(Refusal::Root)?;
+        if path.is_in_snapshot() {
+            return Err(Refusal::InSnapshot { path: path.clone() }.into());
+        }
+        let above = above
+            .names()
+            .try_fold(self.path.clone(), |path, name| join(&path, name))?;
+        let parent = match names::find_directory(tx.rows(), &above) {
+            // An adoption also removes the entries of a directory that it has displaced.
+            Err(ApplyError::Refused(_)) if *placement == Placement::Removed => return Ok(None),
+            found => found?,
+        };
+        let whole = join(&above, name)?;
+        if let Some(displaced) = tx.get(&DentryKey::new(parent, name))? {
+            self.park(tx, (parent, &whole), displaced.ino)?;
+        }
+        let (ino, inode) = match placement {
+            Placement::Removed | Placement::Kept => return Ok(None),
+            Placement::New(kind) => self.create(tx, kind, new_file)?,
+            Placement::LinkToNew(first) => {
+                let ino = self.find(tx, first)?;
+                (ino, tx.require(&InodeKey(ino))?)
+            }
+            Placement::LinkToOld(former) => self.detach(tx, former, None)?,
+            Placement::Moved(former) => self.detach(tx, former, Some(parent))?,
+        };
+        if inode.is_directory() && inode.has_name() {
+            return Err(Refusal::IsDirectory { path: whole }.into());
+        }
+        link(tx, parent, &whole, ino, inode)?;
+        self.start.check_place(tx, ino, &whole)?;
+        Ok(Some(ino))
+    }
+
+    /// Returns the entry that `ino` has if it is parked in the directory `place`.
+    fn parked_entry(&self, place: Ino, ino: Ino) -> DentryKey {
+        let prefix = if place == self.root { self.parked.as_str() } else { "" };
+        DentryKey::new(place, &format!("{prefix}{ino}"))
+    }
+
+    /// Returns the entry of the private directory. No inode has its number, and the sweep deletes it like a parked one.
+    fn private_entry(&self) -> DentryKey {
+        self.parked_entry(self.root, Ino(0))
+    }
+
+    fn private_directory(&self, tx: &Tx<'_>) -> Result<Option<Ino>, ApplyError> {
+        let found = tx.is_upgraded().then(|| tx.get(&self.private_entry())).transpose()?;
+        Ok(found.flatten().filter(|found| found.directory).map(|found| found.ino))
+    }
+
+    /// Returns the directory in which the entries of `parent` are parked, and creates it if necessary.
+    fn parking_place(&self, tx: &mut Tx<'_>, parent: Ino) -> Result<Ino, ApplyError> {
+        if parent == self.root || !tx.is_upgraded() {
+            return Ok(self.root);
+        }
+        if let Some(private) = self.private_directory(tx)? {
+            return Ok(private);
+        }
+        let entry = self.private_entry();
+        let path = join(&self.path, &entry.name)?;
+        if tx.get(&entry)?.is_some() {
+            return Err(Refusal::Exists { path }.into());
+        }
+        Ok(entries::make(tx, self.root, &entry.name, kept::MODE, self.wall_ms)?)
+    }
+
+    fn park(&self, tx: &mut Tx<'_>, (parent, path): (Ino, &FsPath), ino: Ino) -> Result<(), ApplyError> {
+        let entry = self.parked_entry(self.parking_place(tx, parent)?, ino);
+        let (mut inode, _) = names::unlink(tx, path, ino)?;
+        let path = path_of(tx, &entry)?;
+        match tx.get(&entry)? {
+            None => link(tx, entry.parent, &path, ino, inode)?,
+            Some(parked) if parked.ino == ino => tx.put_changed(ino, &mut inode),
+            Some(_) => return Err(Refusal::Exists { path }.into()),
+        }
+        Ok(())
+    }
+
+    /// Returns the inode that had the path `former` when the round began. If it `moves_to` a directory, it loses that name, or else its
+    /// parked one. The caller must store it.
+    fn detach(&self, tx: &mut Tx<'_>, former: &FsPath, moves_to: Option<Ino>) -> Result<(Ino, Inode), ApplyError> {
+        let (above, name) = former.parent_and_name().ok_or(Refusal::Root)?;
+        let ino = self.find_as_of(tx, former, Some(self.start.revision))?;
+        // Only the recovery from a backup removes files behind the mirror's back.
+        if !mirror_guard::any_within(tx.rows(), vec![ino], &[self.root].into())? {
+            return Err(Refusal::FileGone { file: ino }.into());
+        }
+        if let Some(parent) = moves_to {
+            if mirror_guard::any_within(tx.rows(), vec![parent], &[ino].into())? {
+                return Err(Refusal::IntoItself.into());
+            }
+            let directory = self.find_as_of(tx, &above, Some(self.start.revision))?;
+            let private = self.private_directory(tx)?;
+            let parked = [self.root]
+                .into_iter()
+                .chain(private)
+                .map(|place| self.parked_entry(place, ino));
+            for entry in [DentryKey::new(directory, name)].into_iter().chain(parked) {
+                if tx.get(&entry)?.is_some_and(|found| found.ino == ino) {
+                    let path = path_of(tx, &entry)?;
+                    return Ok((ino, names::unlink(tx, &path, ino)?.0));
+                }
+            }
+        }
+        Ok((ino, tx.require(&InodeKey(ino))?))
+    }
+
+    /// Returns a new inode without a name.
+    fn create(&self, tx: &mut Tx<'_>, kind: &NodeKind, file: Option<NewFile>) -> Result<(Ino, Inode), ApplyError> {
+        let ino = file.map_or_else(|| tx.next_ino(), |file| Ok(file.ino))?;
+        let options = UploadOptions {
+            replicas: file.map(|file| file.replicas),
+            chunk_bytes: file.map(|file| file.chunk_bytes),
+            replace: false,
+            parents: false,
+            mode: 0,
+            modified_ms: None,
+        };
+        let empty = Body::File(uploads::empty(tx.world.cluster.settings, &options)?);
+        let mut inode = Inode::new(empty, 0, self.wall_ms, tx.moment());
+        match kind {
+            NodeKind::File => inode.generation = UNFINISHED_GENERATION,
+            NodeKind::Special(special) => inode.posix.special = Some(*special),
+            NodeKind::Symlink(target) if symlinks::is_target(target) => {
+                inode.body = Body::Link { target: target.clone() }
+            }
+            NodeKind::Symlink(_) => return Err(Refusal::LinkTarget.into()),
+            NodeKind::Directory => {
+                inode.body = Body::Directory;
+                tx.put(&TotalKey(ino), &Total::default());
+            }
+        }
+        Ok((ino, inode))
+    }
+
+    /// Deletes some parked entries after the position `swept`, and returns the next position unless none is left. Trees are deleted
+    /// entry by entry, because the names in a removed directory would still count as hard links in the new base. A directory with snapshots is
+    /// emptied, and then goes to `kept`.
+    pub(super) fn sweep(
+        &self,
+        tx: &mut Tx<'_>,
+        swept: Option<(Ino, String)>,
+        kept: Option<&Kept>,
+    ) -> Result<Option<(Ino, String)>, ApplyError> {
+        let (parent, name) = swept.unwrap_or_else(|| (self.root, self.parked.clone()));
+        let mut at = DentryKey { parent, name };
+        for _ in 0..SWEPT_MAX {
+            let next = key::scan_after(tx.rows(), &DentryKey::prefix(at.parent), Some(&at), 1)?.pop();
+            let ino;
+            (at, ino) =
+                match next.filter(|(entry, _)| entry.parent != self.root || entry.name.starts_with(&self.parked)) {
+                    Some((_, dentry)) if dentry.directory => {
+                        at = DentryKey::new(dentry.ino, "");
+                        continue;
+                    }
+                    Some((entry, dentry)) => (entry, dentry.ino),
+                    None if at.parent == self.root => return Ok(None),
+                    None => {
+                        let emptied = tx.require(&InodeKey(at.parent))?.parent;
+                        (DentryKey::new(emptied.ino, &emptied.name), at.parent)
+                    }
+                };
+            let path = path_of(tx, &at)?;
+            self.start.keep(tx, ino)?;
+            if tx.get(&TotalKey(ino))?.is_some() && history::pins::exist_below(tx.rows(), ino)? {
+                let former = history::get(tx.base(), &InodeKey(ino), Some(self.start.revision))?;
+                let name = former.map_or_else(|| at.name.clone(), |former| former.parent.name);
+                kept.ok_or(Refusal::HasSnapshots { path })?
+                    .take_snapshots(tx, ino, &name)?;
+            } else {
+                names::discard(tx, ino, &path, AuditAction::Remove)?;
+                self.drop_stray_version(tx, ino)?;
+            }
+        }
+        Ok(Some((at.parent, at.name)))
+    }
+}
+
+fn path_of(tx: &Tx<'_>, entry: &DentryKey) -> Result<FsPath, ApplyError> {
+    names::absolute(tx.rows(), entry.parent, &join(&FsPath::root(), &entry.name)?)
+}
+
+/// Gives an inode the free name `path` in the directory `parent`.
+fn link(tx: &mut Tx<'_>, parent: Ino, path: &FsPath, ino: Ino, inode: Inode) -> Result<(), ApplyError> {
+    if !Weight::of(tx.rows(), ino, &inode)?.fits(path) {
+        return Err(Refusal::PathsTooLong.into());
+    }
+    // Until the round ends, a file may have both its old names and its new ones.
+    if inode.names().count() >= 2 * HARD_LINKS_MAX {
+        return Err(Refusal::TooManyNames.into());
+    }
+    names::link(tx, parent, path.name().unwrap_or_default(), ino, inode)?;
+    Ok(())
+}

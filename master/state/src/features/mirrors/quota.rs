@@ -1,0 +1,54 @@
+//! Checks a round against the quotas.
+//!
+//! A round deletes nothing before its end, so the old and the new files count together for a while. The quotas therefore judge the
+//! result that the round has announced. The round cannot finish with another result, and it loses this allowance if it does more work
+//! than that result can need.
+
+use gabion_protocol::messages::master::mirrors::{MirrorEnd, MirrorSnapshot, RoundKind};
+
+use super::ends;
+use crate::features::mirror_guard;
+use crate::migrate::levels::Added;
+use crate::namespace::quotas;
+use crate::store::key::TotalKey;
+use crate::store::tx::{ApplyError, Tx};
+
+fn entries(snapshot: &MirrorSnapshot) -> u64 {
+    snapshot.totals[0].saturating_add(snapshot.totals[1])
+}
+
+fn bytes(snapshot: &MirrorSnapshot) -> u64 {
+    snapshot.totals[2]
+}
+
+/// Refuses a command for `end` that exceeds a quota.
+pub(crate) fn check(tx: &Tx<'_>, end: MirrorEnd) -> Result<(), ApplyError> {
+    let row = tx.get(&ends::row_key(end))?;
+    let state = row.map(|row| row.state).filter(|_| !tx.predates(Added::MirrorRecovery));
+    let Some((state, round)) = state.as_ref().and_then(|state| Some((state, state.round.as_ref()?))) else {
+        return quotas::check(tx);
+    };
+    if round.is_applied {
+        // The rest of the round only deletes entries, or rescues versions that were there before.
+        return Ok(());
+    }
+    let (start, goal, is_rollback) = match &round.kind {
+        RoundKind::Receive(goal) => (&state.base, goal, false),
+        RoundKind::Undo(start) | RoundKind::Rejoin(start) => (start, &state.base, true),
+    };
+    // The directory itself can be one more changed entry.
+    let entries_max = entries(start).saturating_add(entries(goal)).saturating_add(1);
+    if round.bytes > bytes(goal) || round.entries > entries_max {
+        return quotas::check(tx);
+    }
+    let live = tx.require(&TotalKey(end.root))?;
+    quotas::check_except(tx, &|directory, is_bytes, excess| {
+        let (start, goal, live) = match is_bytes {
+            true => (bytes(start), bytes(goal), live.bytes),
+            false => (entries(start), entries(goal), live.files + live.directories),
+        };
+        let fits = is_rollback || goal <= start || excess <= live.saturating_sub(goal);
+        // No result is announced for a subdirectory. Its quota is for the clients after a promotion.
+        Ok(fits || !mirror_guard::any_within(tx.rows(), vec![end.root], &[directory].into())?)
+    })
+}

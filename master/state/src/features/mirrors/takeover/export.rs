@@ -1,0 +1,188 @@
+//! Lists what an end hands to the other one, in pages.
+
+use gabion_protocol::ids::Ino;
+use gabion_protocol::keys::{Identity, Role, Secret};
+use gabion_protocol::messages::encode;
+use gabion_protocol::messages::master::mirrors::{
+    Item, ItemKey, ItemKind, ItemPage, MirrorEnd, MirrorRole, MirrorSnapshot, Omission,
+};
+use gabion_protocol::path::FsPath;
+
+pub use super::source::GuestSecrets;
+use super::source::{BATCH, Candidates, Source};
+use super::{buckets, guests, s3_keys, table};
+use crate::access::{guest_grants, keys};
+use crate::features::mirror_guard;
+use crate::features::mirrors::changes::Budget;
+use crate::features::mirrors::ends;
+use crate::history;
+use crate::store::key::{self, ClusterKey, InodeKey, Key, QuotaKey, Replaced, Revision, ScheduleKey};
+use crate::store::reply::{MirrorRefusal, Refusal};
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::ApplyError;
+
+/// Returns the items of `end` for its `snapshot` that come `after` a position, and the secret that must seal them.
+///
+/// # Errors
+/// A refusal if the end has no takeover or lacks the snapshot, or if the key may not copy from it.
+pub fn page<'a>(
+    rows: &'a dyn Rows,
+    (end, snapshot): (MirrorEnd, &MirrorSnapshot),
+    after: Option<&ItemKey>,
+    mut left: Budget,
+    secrets: &'a GuestSecrets<'a>,
+) -> Result<(ItemPage, Secret<[u8; 32]>), ApplyError> {
+    let mirror = ends::find_for_peer(rows, end)?;
+    ends::require_snapshot(&mirror.state, snapshot)?;
+    let takeover = table::paired(rows, end, &mirror.state)?.ok_or(MirrorRefusal::NotPaired)?;
+    let (_, secret) = takeover.pairing.clone().ok_or(MirrorRefusal::NotPaired)?;
+    let row = table::row_key(end, &mirror.state);
+    let received_quotas = table::items(rows, &row, ItemKind::Quota)?
+        .into_iter()
+        .filter_map(|(_, taken)| match taken.replaced {
+            Some((ino, Replaced::Quota(_, limits))) => Some((ino, limits)),
+            _ => None,
+        });
+    let source = Source {
+        rows,
+        row,
+        received_quotas: received_quotas.collect(),
+        takeover,
+        path: guest_grants::path_of(rows, end.root)?.ok_or(Refusal::FileGone { file: end.root })?,
+        at: Revision(snapshot.revision),
+        allowed_key: mirror.notes.allowed_key,
+        secrets,
+    };
+    let has_only_keys = mirror.state.role == MirrorRole::Target;
+    let keys_changed = keys::policy(rows)?.unwrap_or_default().version;
+    let current_at = source.takeover.round_began.max(keys_changed);
+    let mut page = ItemPage {
+        to: mirror.state.peer,
+        snapshot: snapshot.revision,
+        age: (key::require(rows, &ClusterKey)?.timeline, current_at),
+        has_only_keys,
+        after: after.cloned(),
+        until: None,
+        items: Vec::new(),
+    };
+    let (first_kind, first_name) = after.cloned().unwrap_or((ItemKind::Key, String::new()));
+    for kind in ItemKind::ALL
+        .into_iter()
+        .filter(|kind| *kind >= first_kind && (!has_only_keys || *kind == ItemKind::Key))
+    {
+        let mut last = if kind == first_kind {
+            first_name.clone()
+        } else {
+            String::new()
+        };
+        loop {
+            let candidates = source.candidates(kind, &last)?;
+            if candidates.is_empty() {
+                break;
+            }
+            for (name, item) in candidates {
+                left.rows = left.rows.saturating_sub(1);
+                if let Some(item) = item {
+                    let entry = ((kind, name.clone()), item);
+                    left.bytes = left.bytes.saturating_sub(encode(&entry).len());
+                    page.items.push(entry);
+                }
+                if left.rows == 0 || left.bytes == 0 {
+                    page.until = Some((kind, name));
+                    return Ok((page, secret));
+                }
+                last = name;
+            }
+        }
+    }
+    Ok((page, secret))
+}
+
+impl Source<'_> {
+    fn candidates(&self, kind: ItemKind, after: &str) -> Result<Candidates, RowsError> {
+        let ino = u64::from_str_radix(after, 16).ok().map(Ino);
+        match kind {
+            ItemKind::Key => self.keys(after),
+            ItemKind::KeyWithdrawal => guests::withdrawals(self, after),
+            ItemKind::S3Key => s3_keys::own(self, after),
+            ItemKind::S3Withdrawal => s3_keys::withdrawals(self, after),
+            ItemKind::Quota => self.settings(
+                ino.map(QuotaKey),
+                |row| row.0,
+                Omission::OuterQuota,
+                |ino, path, limits| match self.received_quotas.get(&ino) == Some(&limits) {
+                    true => Item::UnchangedQuota(path, limits),
+                    false => Item::Quota(path, limits),
+                },
+            ),
+            ItemKind::QuotaRemoval => self.quota_removals(after),
+            ItemKind::Schedule => self.settings(
+                ino.map(ScheduleKey),
+                |row| row.0,
+                Omission::OuterSchedule,
+                |_, path, schedule| Item::Schedule(path, schedule.rules.into_iter().map(|(rule, _)| rule).collect()),
+            ),
+            ItemKind::Bucket => buckets::list(self, after),
+        }
+    }
+
+    fn keys(&self, after: &str) -> Result<Candidates, RowsError> {
+        let (role, id) = (Role::Client, after.to_owned());
+        let default = keys::policy(self.rows)?.unwrap_or_default().default;
+        let found = keys::page(self.rows, Some(&Identity { role, id }), BATCH)?.into_iter();
+        let clients = found.filter(|key| key.identity.role == Role::Client);
+        Ok(Vec::from_iter(clients.map(|key| {
+            let name = key.identity.id.clone();
+            let secrets = || (self.secrets)(&key.identity, self.takeover.cluster);
+            let item = guests::item(&key, default, (&self.path, self.row.tag), secrets);
+            // Whoever steals a key of the mirror itself must gain nothing at the other site.
+            let item = match self.takeover.excluded.contains(&name) {
+                _ if self.allowed_key.as_ref() == Some(&name) || key.identity.is_delegate() => None,
+                true => item.map(|_| Item::Omitted(Omission::Excluded)),
+                false => item,
+            };
+            (name, item)
+        })))
+    }
+
+    /// Returns the path of `directory` in the snapshot, because the target gets that tree.
+    fn path_in_snapshot(&self, directory: Ino) -> Result<Option<FsPath>, RowsError> {
+        match history::get(self.rows, &InodeKey(directory), Some(self.at))? {
+            _ if directory == self.row.root => Ok(Some(FsPath::root())),
+            Some(inode) => ends::path_within(self.rows, self.row.root, &inode, self.at),
+            None => Ok(None),
+        }
+    }
+
+    fn quota_removals(&self, after: &str) -> Result<Candidates, RowsError> {
+        let mut found = Vec::new();
+        for (place, taken) in table::items_after(self.rows, &self.row, ItemKind::Quota, after, BATCH)? {
+            let path = match taken.replaced {
+                Some((ino, _)) if key::get(self.rows, &QuotaKey(ino))?.is_none() => self.path_in_snapshot(ino)?,
+                _ => None,
+            };
+            found.push((place.name, path.map(Item::QuotaRemoval)));
+        }
+        Ok(found)
+    }
+
+    /// Lists the rows `after` one that belong to directories.
+    fn settings<K: Key>(
+        &self,
+        after: Option<K>,
+        directory: fn(&K) -> Ino,
+        outer: Omission,
+        item: impl Fn(Ino, FsPath, K::Value) -> Item,
+    ) -> Result<Candidates, RowsError> {
+        let mut found = Vec::new();
+        for (row, value) in key::scan_after(self.rows, K::ALL, after.as_ref(), BATCH)? {
+            let (ino, root) = (directory(&row), self.row.root);
+            let item = match ino != root && mirror_guard::any_within(self.rows, vec![root], &[ino].into())? {
+                true => Some(Item::Omitted(outer)),
+                false => self.path_in_snapshot(ino)?.map(|path| item(ino, path, value)),
+            };
+            found.push((format!("{:016x}", ino.0), item));
+        }
+        Ok(found)
+    }
+}

@@ -1,0 +1,278 @@
+//! The client keys of the other site.
+//!
+//! A guest's grants are ordinary ones, so operators list, change and revoke them as usual. The item remembers what the other site has
+//! granted. Any difference between the two is therefore a change by this site, which a round keeps and a failback takes home.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use gabion_protocol::access::{DirectoryGrant, Right, Rights, history_of, history_path};
+
+use gabion_protocol::keys::{Identity, Role, Secret, split_guest};
+use gabion_protocol::messages::master::mirrors::{Item, ItemKind, Omission};
+use gabion_protocol::messages::master::{DefaultAccess, KeyInfo};
+use gabion_protocol::path::FsPath;
+
+use super::source::{BATCH, Candidates, Source};
+use super::table::{self, relative};
+use crate::access::guest_grants::{self, below};
+use crate::access::keys;
+use crate::cluster::events;
+use crate::features::locks::holders;
+use crate::migrate::levels::Added;
+use crate::store::key::{AccessPolicyKey, KeyRestriction, KeyRestrictionKey, Takeover, TakeoverKey};
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::Tx;
+
+/// Returns the keys of all guests.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn secrets(rows: &dyn Rows) -> Result<BTreeMap<Identity, Secret<[u8; 32]>>, RowsError> {
+    let mut found = BTreeMap::new();
+    for (row, takeover) in table::all(rows)? {
+        for (place, taken) in table::items(rows, &row, ItemKind::Key)? {
+            if let Some(Item::Key { secrets, .. }) = taken.admitted().cloned() {
+                // The other site must not choose the key of anyone but this guest.
+                let holder = holder(&takeover, &place.name);
+                found.extend(secrets.into_iter().filter(|(identity, _)| identity.holder() == holder));
+            }
+        }
+    }
+    Ok(found)
+}
+
+fn client(name: &str) -> Identity {
+    let (role, id) = (Role::Client, name.to_owned());
+    Identity { role, id }
+}
+
+fn holder(takeover: &Takeover, name: &str) -> Identity {
+    client(name).as_guest(takeover.cluster)
+}
+
+/// Returns the item for `key` of the mirror at `root`, whose other end is in the cluster `tag`.
+pub(super) fn item(
+    key: &KeyInfo,
+    default: DefaultAccess,
+    (root, tag): (&FsPath, u32),
+    secrets: impl FnOnce() -> Vec<(Identity, Secret<[u8; 32]>)>,
+) -> Option<Item> {
+    let guest = split_guest(&key.identity.id);
+    let grants = match &key.grants {
+        Some(grants) => grants.clone(),
+        None if default == DefaultAccess::Full && guest.is_none() => Rights::full(String::new()).grants,
+        None => Vec::new(),
+    };
+    let mut rights = BTreeMap::<FsPath, Right>::new();
+    for grant in grants {
+        if let Some(path) = clip(root, &grant.path) {
+            let right = rights.entry(path).or_insert(grant.right);
+            *right = grant.right.max(*right);
+        }
+    }
+    match guest {
+        _ if key.is_revoked || rights.is_empty() => None,
+        Some((_, home)) => (home != tag).then_some(Item::Omitted(Omission::Guest)),
+        None => Some(Item::Key {
+            secrets: secrets(),
+            grants: Vec::from_iter(rights.into_iter().map(|(path, right)| DirectoryGrant { path, right })),
+            is_outdated: key
+                .uses
+                .first()
+                .is_some_and(|last| last.kind.level < Added::Takeover.level()),
+        }),
+    }
+}
+
+/// Returns the part of the directory `root` that a grant on `path` covers, as a path from `root`.
+fn clip(root: &FsPath, path: &FsPath) -> Option<FsPath> {
+    match history_of(path) {
+        Some(directory) => history_path(&clip(root, &directory)?).ok(),
+        None if path.holds(root) => Some(FsPath::root()),
+        None => relative(root, path),
+    }
+}
+
+fn granted(item: Option<&Item>) -> &[DirectoryGrant] {
+    match item {
+        Some(Item::Key { grants, .. }) => grants,
+        _ => &[],
+    }
+}
+
+fn right_at(grants: &[DirectoryGrant], path: &FsPath) -> Option<Right> {
+    grants.iter().find(|grant| grant.path == *path).map(|grant| grant.right)
+}
+
+/// Returns what both the item `old` and the grants `new` allow.
+pub(super) fn common_grants(old: Option<&Item>, new: &[DirectoryGrant]) -> Vec<DirectoryGrant> {
+    let (old, mut rights) = (granted(old), BTreeMap::new());
+    // Where both have a grant, the new one comes last and counts.
+    for (grants, limits) in [(old, new), (new, old)] {
+        for DirectoryGrant { path, right } in grants {
+            let covering = limits.iter().filter(|limit| limit.path.holds(path));
+            let limit = covering.map(|limit| limit.right).max();
+            rights.extend(limit.map(|limit| (path.clone(), limit.min(*right))));
+        }
+    }
+    Vec::from_iter(rights.into_iter().map(|(path, right)| DirectoryGrant { path, right }))
+}
+
+/// Changes the grants of the guest `name` as the other site has, from the item `old` to `new`. A reduction there never undoes one here.
+pub(super) fn update(
+    tx: &mut Tx<'_>,
+    takeover: &Takeover,
+    name: &str,
+    old: Option<&Item>,
+    new: Option<&Item>,
+) -> Result<(), RowsError> {
+    if !old.into_iter().chain(new).any(|item| matches!(item, Item::Key { .. })) {
+        return Ok(());
+    }
+    let (old, new) = (granted(old), granted(new));
+    change(tx, &holder(takeover, name), |restriction| {
+        let grants = restriction.grants.get_or_insert_default();
+        grants.retain(|grant| !new.is_empty() || !takeover.path.holds(&grant.path));
+        for theirs in BTreeSet::from_iter(old.iter().chain(new).map(|grant| &grant.path)) {
+            let (was, is) = (right_at(old, theirs), right_at(new, theirs));
+            let Some(path) = below(&takeover.path, theirs).filter(|_| was != is) else {
+                continue;
+            };
+            let right = if is > was { is } else { is.min(right_at(grants, &path)) };
+            grants.retain(|grant| grant.path != path);
+            grants.extend(right.map(|right| DirectoryGrant { path, right }));
+        }
+        restriction.grants.take_if(|grants| grants.is_empty());
+    })
+}
+
+/// Edits the restrictions of `holder`, and tells the masters that a key has changed.
+fn change(tx: &mut Tx<'_>, holder: &Identity, edit: impl FnOnce(&mut KeyRestriction)) -> Result<(), RowsError> {
+    let (row, mut policy) = (
+        KeyRestrictionKey(holder.clone()),
+        keys::policy(tx.rows())?.unwrap_or_default(),
+    );
+    let mut restriction = tx.get(&row)?.unwrap_or_default();
+    policy.confined_keys = policy
+        .confined_keys
+        .saturating_sub(u64::from(restriction.grants.is_some()));
+    edit(&mut restriction);
+    if let Some(grants) = &mut restriction.grants {
+        grants.sort_by(|one, other| one.path.cmp(&other.path));
+        policy.confined_keys += 1;
+    }
+    match restriction == KeyRestriction::default() {
+        true => tx.remove(&row).map(drop)?,
+        false => tx.put(&row, &restriction),
+    }
+    policy.version = tx.moment().0;
+    tx.put(&AccessPolicyKey, &policy);
+    Ok(())
+}
+
+/// Moves the guests' grants if the directory has got another path.
+pub(super) fn follow_move(tx: &mut Tx<'_>, row: &TakeoverKey, takeover: &mut Takeover) -> Result<(), RowsError> {
+    let Some(path) = guest_grants::path_of(tx.rows(), row.root)?.filter(|path| *path != takeover.path) else {
+        return Ok(());
+    };
+    for (place, _) in table::items(tx.rows(), row, ItemKind::Key)? {
+        change(tx, &holder(takeover, &place.name), |restriction| {
+            let Some(grants) = &mut restriction.grants else {
+                return;
+            };
+            for index in 0..grants.len() {
+                let moved = relative(&takeover.path, &grants[index].path).and_then(|rest| below(&path, &rest));
+                // An operator may have granted the new path already.
+                if let Some(moved) = moved.filter(|moved| right_at(grants, moved).is_none()) {
+                    grants[index].path = moved;
+                }
+            }
+        })?;
+    }
+    takeover.path = path;
+    Ok(())
+}
+
+/// Returns which of the grants that came with `item` this site has reduced to `own`, with the right that is left. The directory may have
+/// had several `roots`, because grants do not follow a move.
+fn reduced(item: Option<&Item>, own: &[DirectoryGrant], roots: [&FsPath; 2]) -> Vec<(FsPath, Option<Right>)> {
+    Vec::from_iter(granted(item).iter().filter_map(|theirs| {
+        let left = roots
+            .iter()
+            .filter_map(|root| right_at(own, &below(root, &theirs.path)?))
+            .max();
+        (left < Some(theirs.right)).then(|| (theirs.path.clone(), left))
+    }))
+}
+
+/// Lists what this site has taken from the guests whose names come `after` one.
+pub(super) fn withdrawals(source: &Source<'_>, after: &str) -> Result<Candidates, RowsError> {
+    let mut found = Vec::new();
+    for (place, taken) in table::items_after(source.rows, &source.row, ItemKind::Key, after, BATCH)? {
+        let KeyRestriction { is_revoked, grants } =
+            keys::restriction(source.rows, &holder(&source.takeover, &place.name))?;
+        let reduced = reduced(
+            taken.admitted(),
+            &grants.unwrap_or_default(),
+            [&source.takeover.path, &source.path],
+        );
+        let has_lost = is_revoked || !reduced.is_empty();
+        found.push((
+            place.name,
+            has_lost.then_some(Item::KeyWithdrawal { is_revoked, reduced }),
+        ));
+    }
+    Ok(found)
+}
+
+/// Returns whether this site has revoked the guest `name`, or has reduced a grant that came with `item`.
+pub(super) fn is_reduced(
+    rows: &dyn Rows,
+    takeover: &Takeover,
+    name: &str,
+    item: Option<&Item>,
+) -> Result<bool, RowsError> {
+    let own = keys::restriction(rows, &holder(takeover, name))?;
+    Ok(own.is_revoked || !reduced(item, &own.grants.unwrap_or_default(), [&takeover.path; 2]).is_empty())
+}
+
+/// Takes from this cluster's key `name` what the other site has taken from it in the mirror at `root`. Grants only add up, so one above
+/// the mirror is reduced as a whole.
+pub(super) fn apply_withdrawal(
+    tx: &mut Tx<'_>,
+    root: &FsPath,
+    name: &str,
+    (is_revoked, reduced): (bool, &[(FsPath, Option<Right>)]),
+    wall_ms: i64,
+) -> Result<(), RowsError> {
+    let key = client(name);
+    let old = keys::restriction(tx.rows(), &key)?;
+    let grants = match (&old.grants, keys::policy(tx.rows())?.unwrap_or_default().default) {
+        (None, DefaultAccess::Full) => Rights::full(String::new()).grants,
+        (grants, _) => grants.clone().unwrap_or_default(),
+    };
+    let left = Vec::from_iter(grants.iter().filter_map(|grant| {
+        let place = clip(root, &grant.path);
+        let limit = reduced.iter().find(|(path, _)| Some(path) == place.as_ref());
+        let right = limit.map_or(Some(grant.right), |(_, left)| Some(grant.right).min(*left))?;
+        let path = grant.path.clone();
+        Some(DirectoryGrant { path, right })
+    }));
+    let new = KeyRestriction {
+        is_revoked: is_revoked || old.is_revoked,
+        grants: if left == grants { old.grants.clone() } else { Some(left) },
+    };
+    if new == old {
+        return Ok(());
+    }
+    if is_revoked {
+        holders::end_all(tx, |holder| holder.key == key)?;
+    }
+    change(tx, &key, |restriction| *restriction = new)?;
+    let verb = if is_revoked { "revoked" } else { "reduced the grants of" };
+    events::record_for_sender(
+        tx,
+        &format!("{verb} the key {name}, as the mirror's other site has"),
+        wall_ms,
+    )
+}

@@ -1,0 +1,197 @@
+//! Stores the items that an end receives. Withdrawals count at once. New access and settings count when their round is
+//! complete, because they are meant for the files of that round.
+
+use std::collections::BTreeMap;
+
+use gabion_protocol::messages::master::mirrors::{
+    Item, ItemKind, ItemPage, MirrorEnd, MirrorPeer, MirrorRole, MirrorSnapshot, MirrorState, Omission, SealedPage,
+    TAKEOVER_ITEMS_MAX,
+};
+
+use super::{guests, s3_keys, table};
+use crate::store::key::{self, Taken, TakenKey, Takeover, TakeoverKey};
+use crate::store::reply::{MirrorRefusal, Refusal};
+use crate::store::rows::RowsError;
+use crate::store::tx::{ApplyError, Tx, at_most};
+
+/// Refuses to begin the round for `snapshot` before its items have arrived. Otherwise a promotion could revive withdrawn access.
+pub(in crate::features::mirrors) fn require(
+    tx: &Tx<'_>,
+    (end, state): (MirrorEnd, &MirrorState),
+    snapshot: &MirrorSnapshot,
+) -> Result<(), ApplyError> {
+    match table::paired(tx.rows(), end, state)? {
+        Some(takeover) if takeover.imported != Some(snapshot.revision) => Err(MirrorRefusal::ItemsMissing.into()),
+        _ => Ok(()),
+    }
+}
+
+/// Replaces the items in the range of a page.
+pub(in crate::features::mirrors) fn run(
+    tx: &mut Tx<'_>,
+    (end, state): (MirrorEnd, &MirrorState),
+    sealed: &SealedPage,
+    wall_ms: i64,
+) -> Result<(), ApplyError> {
+    let row = table::row_key(end, state);
+    let mut takeover = table::paired(tx.rows(), end, state)?.ok_or(MirrorRefusal::NotPaired)?;
+    let own = MirrorPeer {
+        cluster: tx.world.cluster.cluster,
+        root: end.root,
+    };
+    let page = takeover.pairing.as_ref().and_then(|(_, secret)| sealed.open(secret));
+    let page = page.filter(|page| page.to == own).ok_or(MirrorRefusal::NotPaired)?;
+    let (received, is_target) = (table::received(state), state.role == MirrorRole::Target);
+    let continues = |after| takeover.progress.as_ref() == Some(&(page.snapshot, after));
+    // An older page would undo withdrawals.
+    let is_in_order = Some(page.age) >= takeover.newest && page.after.clone().is_none_or(continues);
+    if state.round.is_some() || page.has_only_keys == is_target || !is_in_order {
+        return Err(Refusal::OutOfOrder.into());
+    }
+    (takeover.newest, takeover.round_began) = (Some(page.age), tx.moment().0);
+    takeover.had_round = takeover.has_settings(received);
+    guests::follow_move(tx, &row, &mut takeover)?;
+    let mut places = existing(tx, &row, &page)?;
+    for ((kind, name), item) in &page.items {
+        match item {
+            Item::KeyWithdrawal { is_revoked, reduced } => {
+                guests::apply_withdrawal(tx, &takeover.path, name, (*is_revoked, reduced), wall_ms)?;
+            }
+            Item::S3Withdrawal(number) => s3_keys::apply_withdrawal(tx, (&row, &takeover), name, *number, wall_ms)?,
+            _ => {
+                let is_refused = matches!(item, Item::Key { .. } | Item::S3Key { .. }) && !takeover.accepts_keys;
+                let item = if is_refused {
+                    Item::Omitted(Omission::NotAccepted)
+                } else {
+                    item.clone()
+                };
+                places.entry(table::item_key(&row, *kind, name)).or_default().1 = Some(item);
+            }
+        }
+    }
+    // Keys that have changed since the snapshot may be meant for later files, so they await a later round.
+    let keys_await = (is_target && tx.is_upgraded()).then_some(page.snapshot.max(page.age.1));
+    for (place, (old, new)) in places {
+        replace(
+            tx,
+            &mut takeover,
+            &place,
+            (old, new),
+            (page.snapshot, received),
+            keys_await,
+        )?;
+    }
+    if page.until.is_none() {
+        at_most(
+            usize::try_from(takeover.items).unwrap_or(usize::MAX),
+            TAKEOVER_ITEMS_MAX,
+        )?;
+        takeover.imported = if is_target {
+            Some(page.snapshot)
+        } else {
+            takeover.imported
+        };
+    }
+    takeover.progress = page.until.map(|until| (page.snapshot, until));
+    tx.put(&row, &takeover);
+    Ok(())
+}
+
+/// The rows in the range of a page, each with the item that the page has for it.
+type Places = BTreeMap<TakenKey, (Option<Taken>, Option<Item>)>;
+
+fn existing(tx: &Tx<'_>, row: &TakeoverKey, page: &ItemPage) -> Result<Places, RowsError> {
+    let after = |(kind, name): &(ItemKind, String)| key::after(&table::item_key(row, *kind, name));
+    let from = after(page.after.as_ref().unwrap_or(&(ItemKind::Key, String::new())));
+    let end = TakenKey {
+        kind: if page.has_only_keys {
+            ItemKind::Key as u8 + 1
+        } else {
+            u8::MAX
+        },
+        ..table::item_key(row, ItemKind::Key, "")
+    };
+    let to = page.until.as_ref().map_or_else(|| key::after(&end), after);
+    let found = key::scan::<TakenKey>(tx.rows(), &from, &to, usize::MAX)?;
+    Ok(found
+        .into_iter()
+        .map(|(place, old)| (place, (Some(old), None)))
+        .collect())
+}
+
+/// Stores the `new` item that has arrived for the source's `snapshot`. The target has the files of the one at `received`. New
+/// access waits for the snapshot `keys_await`, if that is given.
+fn replace(
+    tx: &mut Tx<'_>,
+    takeover: &mut Takeover,
+    place: &TakenKey,
+    (old, new): (Option<Taken>, Option<Item>),
+    (snapshot, received): (u64, Option<u64>),
+    keys_await: Option<u64>,
+) -> Result<(), RowsError> {
+    let before = old.clone().unwrap_or_default();
+    let is_key = place.kind == ItemKind::Key as u8;
+    let (current, awaited) = match keys_await {
+        _ if !is_key && place.kind != ItemKind::S3Key as u8 => (before.as_of(received).cloned(), snapshot),
+        Some(awaited) => (without_new_access(before.admitted(), new.as_ref()), awaited),
+        None => (new.clone(), snapshot),
+    };
+    if is_key && before.admitted() != current.as_ref() {
+        guests::update(tx, takeover, &place.name, before.admitted(), current.as_ref())?;
+    }
+    let waits = current != new;
+    let taken = Taken {
+        is_withdrawn: before.is_withdrawn && before.item == new,
+        item: new,
+        awaits: waits.then_some(awaited),
+        former: current.filter(|_| waits),
+        replaced: None,
+    };
+    let taken = Some(taken).filter(|taken| taken.item.is_some() || taken.former.is_some());
+    takeover.items = (takeover.items + u64::from(taken.is_some())).saturating_sub(u64::from(old.is_some()));
+    match &taken {
+        _ if taken == old => {}
+        Some(taken) => tx.put(place, taken),
+        None => tx.delete(place),
+    }
+    Ok(())
+}
+
+/// Returns the part of the key `new` that allows nothing beyond the key `old`.
+fn without_new_access(old: Option<&Item>, new: Option<&Item>) -> Option<Item> {
+    let mut item = new?.clone();
+    let is_allowed = match &mut item {
+        Item::Key { grants, .. } => {
+            *grants = guests::common_grants(old, grants);
+            !grants.is_empty()
+        }
+        Item::S3Key { .. } => old == new,
+        _ => true,
+    };
+    is_allowed.then_some(item)
+}
+
+/// Admits the access that has waited for the last complete round. The copy of a rehearsal has older files, so the access also waits
+/// for the end of a rehearsal.
+pub(in crate::features::mirrors) fn admit_waiting(
+    tx: &mut Tx<'_>,
+    (end, state): (MirrorEnd, &MirrorState),
+) -> Result<(), RowsError> {
+    let Some(takeover) = table::paired(tx.rows(), end, state)?.filter(|takeover| takeover.rehearsal.is_none()) else {
+        return Ok(());
+    };
+    for kind in [ItemKind::Key, ItemKind::S3Key] {
+        for (place, mut taken) in table::items(tx.rows(), &table::row_key(end, state), kind)? {
+            if taken
+                .awaits
+                .take_if(|awaited| Some(*awaited) == table::received(state))
+                .is_some()
+            {
+                let former = taken.former.take();
+                guests::update(tx, &takeover, &place.name, former.as_ref(), taken.item.as_ref())?;
+                tx.put(&place, &taken);
+            }
+        }
+    }
+    Ok(())
+}

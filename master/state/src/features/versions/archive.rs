@@ -1,0 +1,142 @@
+//! Adds files to the archive, and takes them out. Its directories exist only while they hold a version.
+
+use gabion_protocol::ids::Ino;
+use gabion_protocol::limits::{COPY_EXTENTS_MAX, VERSION_EXTENTS_MAX};
+use gabion_protocol::messages::master::{AuditAction, VERSIONS_DIRECTORY};
+use gabion_protocol::path::FsPath;
+
+use super::is_ordinary;
+use crate::history::slot::{Found, Slot};
+use crate::namespace::totals::Weight;
+use crate::namespace::{audit, entries, trash_rows};
+use crate::store::key::{DentryKey, Inode, Version};
+use crate::store::reply::{Refusal, VersionRefusal};
+use crate::store::tx::{ApplyError, Tx, if_allowed};
+
+/// The permission bits of the archive. A mount's local users must not find files there that a directory has hidden from them.
+const MODE: u32 = 0o700;
+
+/// Stores an inode without a name as an old `version` of `slot`.
+pub(super) fn insert(
+    tx: &mut Tx<'_>,
+    slot: &Slot,
+    ino: Ino,
+    mut inode: Inode,
+    mut version: Version,
+) -> Result<(), ApplyError> {
+    // A version that was shared by several paths may have the number of another path's null version.
+    if is_ordinary(tx) && !version.is_null() {
+        version.null_number = slot.old_null_number(tx.rows())?;
+    }
+    if tx.get(&DentryKey::new(slot.root, VERSIONS_DIRECTORY))?.is_none() {
+        let wall_ms = tx.client_clocks().wall_ms;
+        entries::make(tx, slot.root, VERSIONS_DIRECTORY, MODE, wall_ms)?;
+    }
+    inode.set_version(Version {
+        is_old: true,
+        draft_until: None,
+        ..version
+    });
+    place(tx, &slot.archive_path(version.number)?, ino, inode)
+}
+
+/// Returns whether one command can make `count` copies of `inode`.
+pub(super) fn can_copy(tx: &Tx<'_>, inode: &Inode, count: usize) -> bool {
+    let limit = if is_ordinary(tx) {
+        VERSION_EXTENTS_MAX
+    } else {
+        COPY_EXTENTS_MAX
+    };
+    inode
+        .file()
+        .is_some_and(|file| file.extents.saturating_mul(count as u64) <= limit as u64)
+}
+
+/// Stores a copy of the file `ino` as an old `version` of each of `slots`. The copies share the file's chunks.
+pub(super) fn insert_copies(
+    tx: &mut Tx<'_>,
+    slots: &[&Slot],
+    ino: Ino,
+    inode: &Inode,
+    version: Version,
+) -> Result<(), ApplyError> {
+    if !can_copy(tx, inode, slots.len()) {
+        return Err(VersionRefusal::TooManyExtents.into());
+    }
+    for slot in slots {
+        let (number, mut copy) = entries::duplicate(tx, ino, inode, &slot.path)?;
+        // A gateway trusts a stored ETag only at generation 0.
+        copy.generation = inode.generation;
+        insert(tx, slot, number, copy, version)?;
+    }
+    Ok(())
+}
+
+/// Gives an inode the free name `path`, and creates the directories above it.
+fn place(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, inode: Inode) -> Result<(), ApplyError> {
+    let (above, name) = path.parent_and_name().ok_or(Refusal::Root)?;
+    let wall_ms = tx.client_clocks().wall_ms;
+    let parent = if_allowed(entries::directory(tx, &above, true, wall_ms))?.ok_or(VersionRefusal::PathTaken)?;
+    if tx.get(&DentryKey::new(parent, name))?.is_some() {
+        return Err(VersionRefusal::PathTaken.into());
+    }
+    entries::attach(tx, parent, name, ino, inode)?;
+    Ok(())
+}
+
+/// Removes the name `path` of a version, together with the directories of the archive that become empty.
+fn take(tx: &mut Tx<'_>, slot: &Slot, path: &FsPath, found: &Found) -> Result<(Inode, Weight), ApplyError> {
+    let taken = entries::detach(tx, path, found.ino)?;
+    let mut path = path.clone();
+    while found.version.is_old
+        && let Some((above, _)) = path.parent_and_name()
+        && let Some(empty) = if_allowed(entries::removable(tx.rows(), &above, false))?.filter(|ino| *ino != slot.root)
+    {
+        let (inode, _) = entries::detach(tx, &above, empty)?;
+        entries::release(tx, empty, inode, &above)?;
+        path = above;
+    }
+    Ok(taken)
+}
+
+/// Destroys a version, whether it is old or current. The caller must have checked its lock.
+pub(crate) fn destroy(tx: &mut Tx<'_>, slot: &Slot, found: &Found) -> Result<(), ApplyError> {
+    let path = slot.path_of(&found.version)?;
+    let (mut inode, weight) = take(tx, slot, &path, found)?;
+    if !is_ordinary(tx) || Slot::of_names(tx.rows(), inode.names())?.is_none() {
+        inode.versions = None;
+    }
+    // The path in the archive identifies the version, and tells this record from that of a removal which keeps it.
+    let archived = slot.archive_path(found.version.number);
+    audit::record(
+        tx,
+        AuditAction::Remove,
+        (archived.as_ref().unwrap_or(&path), None),
+        weight,
+    )?;
+    Ok(entries::release(tx, found.ino, inode, &path)?)
+}
+
+/// Removes an old null version, which a new one replaces. No user has asked for that, so its content goes to the trash. It has its
+/// path in the archive there, which only those may read who could read it before.
+pub(super) fn displace(tx: &mut Tx<'_>, slot: &Slot, found: &Found) -> Result<(), ApplyError> {
+    if !is_ordinary(tx) || found.version.is_marker || trash_rows::terms(tx.rows())?.keep_ms == 0 {
+        return destroy(tx, slot, found);
+    }
+    let path = slot.archive_path(found.version.number)?;
+    let (mut inode, weight) = take(tx, slot, &path, found)?;
+    inode.versions = None;
+    let wall_ms = tx.client_clocks().wall_ms;
+    Ok(trash_rows::insert(tx, &path, (found.ino, inode), weight, wall_ms)?)
+}
+
+/// Moves an old version back to the path of `slot`.
+pub(crate) fn make_current(tx: &mut Tx<'_>, slot: &Slot, found: &Found) -> Result<(), ApplyError> {
+    super::directories::recreate_above(tx, slot, found.version.created_ms)?;
+    let (mut inode, _) = take(tx, slot, &slot.archive_path(found.version.number)?, found)?;
+    inode.set_version(Version {
+        is_old: false,
+        ..found.version
+    });
+    place(tx, &slot.path, found.ino, inode)
+}

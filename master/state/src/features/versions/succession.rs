@@ -1,0 +1,96 @@
+//! Creates the version that follows the newest one at a path.
+
+use super::{archive, retention};
+use crate::history::slot::Slot;
+use crate::history::version_index;
+use crate::store::key::{Body, Content, Inode, Version};
+use crate::store::tx::{ApplyError, Tx};
+
+/// The low bits of a version's number, which come from the revision.
+const REVISION_BITS: u32 = 20;
+/// The latest time that a version's number can hold. It leaves room for the numbers that follow.
+const NUMBER_MS_MAX: i64 = 1 << 43;
+
+/// Returns a version that is newer than the old ones of all `slots`, and than the number `after`. While versioning is suspended for
+/// all of them, it is the null version, and replaces the previous ones.
+fn next(tx: &mut Tx<'_>, slots: &[Slot], after: u64) -> Result<Version, ApplyError> {
+    let (mut newest, mut null_number) = (after, 0);
+    let is_suspended = slots.iter().all(|slot| slot.settings.is_suspended);
+    let is_null = tx
+        .command
+        .edit
+        .original
+        .map_or(is_suspended, |original| original.is_null);
+    for slot in slots {
+        slot.archive_path(0)?;
+        if let Some(original) = tx.command.edit.original {
+            original.check(tx, slot)?;
+        }
+        let previous = slot
+            .newest_old(tx.rows())?
+            .map(|found| found.version)
+            .unwrap_or_default();
+        (newest, null_number) = (newest.max(previous.number), previous.null_number);
+        if is_null
+            && let Some(null) = slot
+                .old(tx.rows(), null_number)?
+                .filter(|found| found.version.is_null())
+        {
+            archive::displace(tx, slot, &null)?;
+        }
+    }
+    let wall_ms = tx.client_clocks().wall_ms;
+    // The time keeps numbers unique after a restore or the promotion of a mirror, and the revision if the clock goes back.
+    let time = wall_ms.clamp(0, NUMBER_MS_MAX).unsigned_abs();
+    let time = time.max((newest >> REVISION_BITS) + 1);
+    let number = (time << REVISION_BITS) | (tx.moment().0 % (1 << REVISION_BITS));
+    Ok(Version {
+        number,
+        null_number: if is_null { number } else { null_number },
+        created_ms: tx.command.edit.original.map_or(wall_ms, |original| original.created_ms),
+        ..Version::default()
+    })
+}
+
+/// As [`next`], with the default retention.
+pub(super) fn next_file(tx: &mut Tx<'_>, slots: &[Slot], after: u64) -> Result<Version, ApplyError> {
+    let version = Version {
+        retention: retention::by_default(tx, slots)?.filter(|_| tx.command.edit.original.is_none()),
+        ..next(tx, slots, after)?
+    };
+    for slot in slots {
+        version_index::note_retention(tx, slot.root, &version)?;
+    }
+    Ok(version)
+}
+
+/// Adds a delete marker to a slot without a current version.
+pub(crate) fn add_marker(tx: &mut Tx<'_>, slot: &Slot) -> Result<(), ApplyError> {
+    let version = Version {
+        is_marker: true,
+        ..next(tx, std::slice::from_ref(slot), 0)?
+    };
+    let settings = tx.world.cluster.settings;
+    let content = Content {
+        length: 0,
+        crc: Some(0),
+        replicas: settings.replicas,
+        chunk_bytes: settings.chunk_bytes,
+        extents: 0,
+        degraded: 0,
+        holes: 0,
+    };
+    let (ino, inode) = (
+        tx.next_ino()?,
+        Inode::new(Body::File(content), 0o444, version.created_ms, tx.moment()),
+    );
+    archive::insert(tx, slot, ino, inode, version)
+}
+
+/// Adds a delete marker if an old file would otherwise be the newest version.
+pub(super) fn cover(tx: &mut Tx<'_>, slot: &Slot) -> Result<(), ApplyError> {
+    match slot.newest_old(tx.rows())? {
+        Some(newest) if !newest.version.is_marker => add_marker(tx, slot),
+        Some(_) | None => Ok(()),
+    }
+}

@@ -1,0 +1,243 @@
+//! Finds the versioned directory above a path, and the versions at that path. No path here contains a symlink.
+
+use gabion_protocol::ids::Ino;
+use gabion_protocol::messages::master::{
+    SHORT_NAME_BYTES_MAX, VERSION_SEPARATOR, VERSIONS_DIRECTORY, VersionId, Versioning, archived_path, version_position,
+};
+use gabion_protocol::path::FsPath;
+
+use super::{lookup, version_index};
+use crate::migrate::levels::{Added, predates};
+use crate::store::key::{self, Dentry, DentryKey, Inode, InodeKey, Key as _, Parent, Version};
+use crate::store::reply::{Refusal, VersionRefusal};
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::ApplyError;
+
+/// A path in a versioned directory.
+#[derive(Debug, Clone)]
+pub struct Slot {
+    pub(crate) path: FsPath,
+    /// The versioned directory.
+    pub(crate) root: Ino,
+    /// The length of that directory's path.
+    root_bytes: usize,
+    pub(crate) settings: Versioning,
+    /// Whether the archive can hold the versions of long names. It cannot in old logs.
+    allows_long_names: bool,
+}
+
+/// A version, and the file that holds it.
+#[derive(Debug)]
+pub(crate) struct Found {
+    pub(crate) ino: Ino,
+    pub(crate) version: Version,
+}
+
+impl Slot {
+    /// Returns the slot for `path` if a directory above it is versioned.
+    ///
+    /// # Errors
+    /// [`RowsError`] if the store fails or a row is damaged.
+    pub fn of(rows: &dyn Rows, path: &FsPath) -> Result<Option<Self>, RowsError> {
+        Ok(Self::of_directory(rows, path)?.filter(|slot| !slot.key().is_empty()))
+    }
+
+    /// As [`Self::of`], but `path` may also be the versioned directory itself.
+    pub(crate) fn of_directory(rows: &dyn Rows, path: &FsPath) -> Result<Option<Self>, RowsError> {
+        let (mut root, mut root_bytes, mut names) = (Ino::ROOT, 0, path.names());
+        while version_index::contains_versioned(rows, root)? {
+            if let Some(settings) = key::require(rows, &InodeKey(root))?.versioning() {
+                let path = path.clone();
+                return Ok(Some(Self {
+                    path,
+                    root,
+                    root_bytes,
+                    settings,
+                    allows_long_names: !predates(rows, Added::OrdinaryVersions)?,
+                }));
+            }
+            let Some(name) = names.next() else { break };
+            let Some(below) = key::get(rows, &DentryKey::new(root, name))? else {
+                break;
+            };
+            (root, root_bytes) = (below.ino, root_bytes + 1 + name.len());
+        }
+        Ok(None)
+    }
+
+    /// Returns the slot for the first of `names` that is in a versioned directory.
+    pub(crate) fn of_names<'a>(
+        rows: &dyn Rows,
+        names: impl IntoIterator<Item = &'a Parent>,
+    ) -> Result<Option<Self>, RowsError> {
+        for name in names {
+            if let (Ino::ROOT, path) = lookup::climb(rows, name.clone())?
+                && let Ok(path) = FsPath::parse(&path)
+                && let Some(slot) = Self::of(rows, &path)?
+            {
+                return Ok(Some(slot));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the slots for all of `names` that are in a versioned directory.
+    pub(crate) fn all_of<'a>(
+        rows: &dyn Rows,
+        names: impl IntoIterator<Item = &'a Parent>,
+    ) -> Result<Vec<Self>, RowsError> {
+        let slots = names.into_iter().map(|name| Self::of_names(rows, [name]));
+        slots.filter_map(Result::transpose).collect()
+    }
+
+    /// Returns the slots for paths below this one. Each begins with a slash.
+    pub(crate) fn below(&self, paths: &[String]) -> Result<Vec<Self>, Refusal> {
+        let slot = |below| {
+            let path = FsPath::parse(&format!("{}{below}", self.path)).map_err(|_| Refusal::PathsTooLong)?;
+            Ok(Self { path, ..*self })
+        };
+        paths.iter().map(slot).collect()
+    }
+
+    /// Returns the path below the archive of the version `number`.
+    fn position(&self, number: u64) -> String {
+        match self.allows_long_names {
+            true => archived_path(self.key(), number),
+            false => version_position(self.key(), number),
+        }
+    }
+
+    /// Returns the path relative to the versioned directory.
+    fn key(&self) -> &str {
+        self.path.as_str().get(self.root_bytes + 1..).unwrap_or_default()
+    }
+
+    /// Returns whether `other` is in the same versioned directory.
+    pub(crate) fn shares_root_with(&self, other: &FsPath) -> bool {
+        let rest = other.as_str().strip_prefix(&self.path.as_str()[..self.root_bytes]);
+        rest.is_some_and(|rest| rest.starts_with('/'))
+    }
+
+    /// Returns whether the path is the archive, or leads into it.
+    pub(crate) fn is_in_archive(&self) -> bool {
+        self.key().split('/').next() == Some(VERSIONS_DIRECTORY)
+    }
+
+    /// Returns whether `version` survives when a newer one is created here.
+    pub(crate) fn keeps(&self, version: &Version) -> bool {
+        !(self.settings.is_suspended && version.is_null())
+    }
+
+    /// Returns the path at which the version `number` is stored once it is old.
+    pub(crate) fn archive_path(&self, number: u64) -> Result<FsPath, VersionRefusal> {
+        let (root, position) = (&self.path.as_str()[..self.root_bytes], self.position(number));
+        let path = FsPath::parse(&format!("{root}/{VERSIONS_DIRECTORY}/{position}")).ok();
+        path.filter(|_| !self.key().contains(VERSION_SEPARATOR))
+            .ok_or(VersionRefusal::Name)
+    }
+
+    /// Returns the path at which `version` is stored now.
+    pub(crate) fn path_of(&self, version: &Version) -> Result<FsPath, VersionRefusal> {
+        match version.is_old {
+            true => self.archive_path(version.number),
+            false => Ok(self.path.clone()),
+        }
+    }
+
+    /// Returns the directory in the archive that holds the old versions below this path.
+    pub(crate) fn archive_directory(&self, rows: &dyn Rows) -> Result<Option<Ino>, RowsError> {
+        self.in_archive(rows, self.key())
+    }
+
+    fn in_archive(&self, rows: &dyn Rows, path: &str) -> Result<Option<Ino>, RowsError> {
+        descend(
+            rows,
+            self.root,
+            [VERSIONS_DIRECTORY].into_iter().chain(path.split_terminator('/')),
+        )
+    }
+
+    /// Returns the newest version in the archive.
+    pub(crate) fn newest_old(&self, rows: &dyn Rows) -> Result<Option<Found>, RowsError> {
+        let (above, name) = match self.key().rsplit_once('/').unwrap_or_else(|| ("", self.key())) {
+            (_, name) if self.allows_long_names && name.len() > SHORT_NAME_BYTES_MAX => (self.key(), ""),
+            split => split,
+        };
+        let Some(directory) = self.in_archive(rows, above)? else {
+            return Ok(None);
+        };
+        let prefix = DentryKey::new(directory, &format!("{name}{VERSION_SEPARATOR}")).encode();
+        let first = key::scan_prefix::<DentryKey>(rows, &prefix, 1)?.pop();
+        read(rows, first.map(|(_, dentry)| dentry.ino))
+    }
+
+    /// Returns the number of the null version if that is in the archive. Otherwise the result belongs to no old null version.
+    pub(crate) fn old_null_number(&self, rows: &dyn Rows) -> Result<u64, RowsError> {
+        Ok(self.newest_old(rows)?.map_or(0, |found| found.version.null_number))
+    }
+
+    /// Returns the version `number` if it is in the archive.
+    pub(crate) fn old(&self, rows: &dyn Rows, number: u64) -> Result<Option<Found>, RowsError> {
+        read(rows, self.in_archive(rows, &self.position(number))?)
+    }
+}
+
+/// Returns the inode to which `names` lead from `directory`.
+fn descend<'a>(
+    rows: &dyn Rows,
+    mut directory: Ino,
+    names: impl Iterator<Item = &'a str>,
+) -> Result<Option<Ino>, RowsError> {
+    for name in names {
+        match key::get(rows, &DentryKey::new(directory, name))? {
+            Some(Dentry { ino, .. }) => directory = ino,
+            None => return Ok(None),
+        }
+    }
+    Ok(Some(directory))
+}
+
+/// Returns the version that `ino` holds, if it is a regular file.
+fn read(rows: &dyn Rows, ino: Option<Ino>) -> Result<Option<Found>, RowsError> {
+    let Some(ino) = ino else { return Ok(None) };
+    let inode: Inode = key::require(rows, &InodeKey(ino))?;
+    Ok(inode.version().map(|version| Found { ino, version }))
+}
+
+/// Returns the regular file at `path`.
+pub(crate) fn current(rows: &dyn Rows, path: &FsPath) -> Result<Option<Found>, RowsError> {
+    read(rows, descend(rows, Ino::ROOT, path.names())?)
+}
+
+/// Returns the version `id` at `path`, or the newest one. Outside versioned directories, each file is a null version.
+pub(crate) fn find(rows: &dyn Rows, path: &FsPath, id: Option<VersionId>) -> Result<Option<Found>, RowsError> {
+    let slot = Slot::of(rows, path)?;
+    let newest = match (current(rows, path)?, &slot) {
+        (_, Some(slot)) if slot.is_in_archive() => None,
+        (None, Some(slot)) => slot.newest_old(rows)?,
+        (current, _) => current,
+    };
+    let Some(newest) = newest else { return Ok(None) };
+    let number = match (id, &slot) {
+        (Some(VersionId::Number(number)), _) => number,
+        // The current version cannot lead to the null version, because it may be shared by several paths.
+        (Some(VersionId::Null), Some(slot)) if !newest.version.is_null() => slot.old_null_number(rows)?,
+        (Some(VersionId::Null) | None, _) => newest.version.number,
+    };
+    let found = match slot {
+        _ if number == newest.version.number => Some(newest),
+        Some(slot) => slot.old(rows, number)?,
+        None => None,
+    };
+    Ok(found.filter(|found| id != Some(VersionId::Null) || found.version.is_null()))
+}
+
+/// Refuses a change at `path` if that leads into an archive.
+pub(crate) fn refuse_archive(rows: &dyn Rows, path: &FsPath) -> Result<(), ApplyError> {
+    if path.names().any(|name| name == VERSIONS_DIRECTORY)
+        && Slot::of(rows, path)?.is_some_and(|slot| slot.is_in_archive())
+    {
+        return Err(VersionRefusal::ReadOnly.into());
+    }
+    Ok(())
+}
