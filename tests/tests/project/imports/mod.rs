@@ -53,9 +53,33 @@ fn few_files_import_each_other() {
     assert_eq!(large, [""; 0], "more than {CIRCLE_MAX} files import each other");
 }
 
+/// Returns the imports in the crate at `source` that lead to a later layer. Each of `layers` lists its folders and files, and the
+/// longest match counts.
+fn imports_from_later_layers(source: &str, layers: &[&str]) -> Vec<String> {
+    let source = format!("{TOP}/{source}/");
+    let layer = |file: &str| {
+        let file = Path::new(file.strip_prefix(&source).unwrap_or(file));
+        let parts = layers.iter().enumerate();
+        let parts = parts.flat_map(|(layer, parts)| parts.split(' ').map(move |part| (layer, part)));
+        let found = parts.filter(|(_, part)| file.starts_with(part));
+        let found = found.max_by_key(|(_, part)| part.len());
+        found.unwrap_or_else(|| panic!("{} is in no layer", file.display())).0
+    };
+    let root = format!("{source}lib.rs");
+    let mut violations = Vec::new();
+    for (file, imported) in graph::imports(&root, &|file| std::fs::read_to_string(file).ok()) {
+        // The root may re-export the types of other crates, which every layer may use.
+        let later = imported
+            .iter()
+            .filter(|other| **other != root && layer(other) > layer(&file));
+        violations.extend(later.map(|other| format!("{file} imports {other}")));
+    }
+    violations
+}
+
 #[test]
 fn the_client_library_never_imports_from_a_later_layer() {
-    const LAYERS: [&str; 9] = [
+    let layers = [
         "policy",
         "base",
         "local",
@@ -66,20 +90,41 @@ fn the_client_library_never_imports_from_a_later_layer() {
         "terminal",
         "lib.rs",
     ];
-    let source = format!("{TOP}/client/src/");
-    let layer = |file: &str| {
-        let folder = file.strip_prefix(&source).and_then(|rest| rest.split('/').next());
-        let layer = LAYERS.iter().position(|layer| Some(*layer) == folder);
-        layer.unwrap_or_else(|| panic!("{file} is in no layer"))
-    };
-    let root = format!("{source}lib.rs");
-    let mut violations = Vec::new();
-    for (file, imported) in graph::imports(&root, &|file| std::fs::read_to_string(file).ok()) {
-        // The root re-exports the protocol's types, which every layer may use.
-        let later = imported
-            .iter()
-            .filter(|other| **other != root && layer(other) > layer(&file));
-        violations.extend(later.map(|other| format!("{file} imports {other}")));
-    }
-    assert_eq!(violations, [""; 0]);
+    assert_eq!(imports_from_later_layers("client/src", &layers), [""; 0]);
+}
+
+#[test]
+fn the_state_machine_never_imports_from_a_later_layer() {
+    let mut layers = [
+        // Every layer follows the rules of old logs, and reads old rows.
+        "store migrate/levels.rs migrate/old_rows.rs",
+        "chunks",
+        "history",
+        "access",
+        "cluster",
+        "namespace",
+        "files",
+        "features/mod.rs features/mirror_guard.rs",
+        "features/versions",
+        "features/wiring.rs",
+        "features/policies",
+        "features/replication",
+        "features/salvage",
+        "features/erasure",
+        "features/write_back",
+        "features/locks",
+        "features/key_changes.rs",
+        "features/recovery",
+        "features/schedules",
+        "features/mirrors",
+        "read",
+        "edits",
+        "apply migrate",
+        "check lib.rs",
+    ];
+    assert_eq!(imports_from_later_layers("master/state/src", &layers), [""; 0]);
+
+    layers.reverse();
+    let reversed = imports_from_later_layers("master/state/src", &layers);
+    assert!(!reversed.is_empty(), "the test sees no imports");
 }
