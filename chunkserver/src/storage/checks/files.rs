@@ -2,7 +2,7 @@
 //!
 //! The masters drop surplus replicas once a server's digests have proved that it holds its own. Digests are computed from the
 //! records, so a server withholds them until it knows that the files are there too. The same holds for small chunks, if the start
-//! has found that the log lacks some.
+//! has found that the log may lack some. All of them are read then.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use gabion_protocol::ChunkId;
 
+use super::reread::{check_blob, damage_in};
 use crate::storage::disks::disk::Disk;
 use crate::storage::error::DiskError;
 use crate::storage::index::Index;
@@ -67,9 +68,11 @@ impl Store {
             for (chunk, record) in records.iter().filter(|(_, record)| record.state == State::Sealed) {
                 let damage = match record.place {
                     Place::File => file_damage(&dir, *chunk, record),
-                    Place::Blob => index
-                        .has_lost_blob(*chunk)?
-                        .then(|| "its log segment is missing or too short".to_owned()),
+                    Place::Blob if index.lost_blobs == 0 => None,
+                    Place::Blob if index.has_lost_blob(*chunk)? => {
+                        Some("its log segment is missing or too short".to_owned())
+                    }
+                    Place::Blob => damage_in(check_blob(index, *chunk, record)?),
                 };
                 // A drop deletes the record before the file. So the file should be there if the record still is.
                 if let Some(what) = damage
@@ -120,10 +123,11 @@ mod tests {
         record.hint = Hint(hint.to_vec());
         let records = (2..=files).map(|counter| put(chunk(counter), Arc::new(record.clone())));
         found.disk.commit(records.collect()).await.unwrap();
-        for counter in 3..=files {
-            let file = std::fs::File::create(chunk_path(dir, chunk(counter))).unwrap();
-            file.set_len(LENGTH - u64::from(counter == files)).unwrap();
+        for counter in 3..files {
+            std::fs::hard_link(chunk_path(dir, chunk(1)), chunk_path(dir, chunk(counter))).unwrap();
         }
+        let short = std::fs::File::create(chunk_path(dir, chunk(files))).unwrap();
+        short.set_len(LENGTH - 1).unwrap();
         store.close().await;
         drop((found, store));
         open(&[dir])
@@ -214,6 +218,35 @@ mod tests {
         store.put_small(new(2, 2), packet(2, 10)).await.unwrap();
         disk.check_presence();
         assert!(disk.serves());
+    }
+
+    #[tokio::test]
+    async fn a_disk_does_not_vouch_for_chunks_with_holes() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = open(&[dir.path()]);
+        for counter in 1..=3 {
+            write(&store, new(counter, 1), &packet(counter, 300_000)).await;
+        }
+        write(&store, new(4, 1), &packet(4, LENGTH as usize)).await;
+        store.close().await;
+        drop(store);
+        for path in [dir.path().join("log/00000001"), chunk_path(dir.path(), chunk(4))] {
+            let file = std::fs::File::options().write(true).open(path).unwrap();
+            let punch = rustix::fs::FallocateFlags::PUNCH_HOLE | rustix::fs::FallocateFlags::KEEP_SIZE;
+            rustix::fs::fallocate(file, punch, 384 << 10, 128 << 10).unwrap();
+        }
+        let store = open(&[dir.path()]);
+        assert!(!store.may_report_digests());
+        let masters = async {
+            while store.stock().replicas > 2 {
+                tokio::time::sleep(PATIENCE).await;
+            }
+            assert_eq!(damaged(&store), [2, 4]);
+            store.damage_taken(&store.damage());
+        };
+        let checked = async { tokio::join!(store.check_files(&store.disks()[0]), masters) };
+        tokio::time::timeout(HANG_TIMEOUT, checked).await.unwrap();
+        assert!(store.may_report_digests());
     }
 
     /// The disk has segments of 1 MiB, so four chunks fill one, and the third segment is the last.

@@ -41,6 +41,14 @@ pub(crate) fn check_file(path: PathBuf, record: &Record, pool: &Pool) -> Result<
     }
 }
 
+/// Returns what is wrong with a replica whose bytes have been checked.
+pub(crate) fn damage_in(verdict: ReplicaCheck) -> Option<String> {
+    match verdict {
+        ReplicaCheck::Damaged { what, .. } | ReplicaCheck::Unreadable { what } => Some(what),
+        ReplicaCheck::Good { .. } | ReplicaCheck::Missing | ReplicaCheck::Unsealed { .. } => None,
+    }
+}
+
 /// The re-reading of a sealed chunk's file, one [`PACKET_BYTES`] at a time.
 #[derive(Debug)]
 pub(crate) struct Reread {

@@ -125,6 +125,17 @@ impl Gauge {
     }
 }
 
+/// Returns the offset of the first hole in the file at `path`, if it occupies less space than its length.
+///
+/// `fsck` leaves a hole where it has discarded blocks. Some file systems also store zeros as holes, so only a checksum proves a loss.
+pub(in crate::storage) fn first_hole(path: &Path, meta: &std::fs::Metadata) -> Option<u64> {
+    if std::os::unix::fs::MetadataExt::blocks(meta) * 512 >= meta.len() {
+        return None;
+    }
+    let hole = rustix::fs::seek(std::fs::File::open(path).ok()?, rustix::fs::SeekFrom::Hole(0));
+    hole.ok().filter(|offset| *offset < meta.len())
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::AtomicU64;

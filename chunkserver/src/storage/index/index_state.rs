@@ -53,13 +53,13 @@ impl Shared {
         rows.map_err(|_| index_error(&self.dir, "the index could not be reopened".to_owned()))
     }
 
-    /// Counts the live bytes in each segment of the log. Returns the number of small chunks whose bytes the log has lost.
+    /// Counts the live bytes in each segment of the log. Returns the number of small chunks whose bytes the log may have lost.
     pub(super) fn weigh(&self, pulse: &ProgressCounter) -> Result<u64, DiskError> {
         let mut lost = 0;
         self.rows()?.spots(|spot| {
             pulse.tick();
             self.log.add_live(spot);
-            lost += u64::from(!self.log.contains(spot));
+            lost += u64::from(!self.log.contains(spot) || self.log.may_lack(spot));
         })?;
         Ok(lost)
     }

@@ -62,7 +62,7 @@ pub(crate) struct Index {
     writer: Option<JoinHandle<()>>,
     cleaner: Option<JoinHandle<()>>,
     waker: Option<CleanerHandle>,
-    /// The number of small chunks whose bytes were missing from the log at the start.
+    /// The number of small chunks whose bytes seemed to be missing from the log at the start.
     pub(super) lost_blobs: u64,
 }
 
@@ -291,9 +291,6 @@ impl Index {
 
     /// Returns whether the small chunk `chunk` was in a segment of the log that is missing or too short. It may read the disk.
     pub(super) fn has_lost_blob(&self, chunk: ChunkId) -> Result<bool, DiskError> {
-        if self.lost_blobs == 0 {
-            return Ok(false);
-        }
         let spot = self.rows()?.spot(chunk)?;
         // The second lookup shows whether the bytes were only moved, and their segment retired.
         Ok(spot.is_some_and(|spot| !self.shared.log.contains(spot)) && self.rows()?.spot(chunk)? == spot)

@@ -17,7 +17,7 @@ use super::read_ahead::RecentReads;
 use crate::storage::chunks::open_files::OpenFiles;
 use crate::storage::chunks::page_cache::{drop_cache, request_pages};
 use crate::storage::disks::durable::{new_file, sync_dir, sync_parent};
-use crate::storage::disks::space::Space;
+use crate::storage::disks::space::{Space, first_hole};
 use crate::storage::error::DiskError;
 
 /// The log's directory in its disk's directory.
@@ -59,6 +59,8 @@ struct Files {
     recyclable: BTreeSet<u32>,
     /// The segments after the last one that were recycled, so all their blocks have been written.
     recycled: BTreeSet<u32>,
+    /// The first hole of each segment that had one at the start.
+    holes: BTreeMap<u32, u64>,
 }
 
 /// Size and live bytes of one segment.
@@ -134,18 +136,19 @@ impl Log {
     pub(crate) fn open(disk_dir: &Path) -> Result<Self, DiskError> {
         let log = Self::new(disk_dir, segment_bytes(disk_dir)?);
         let listed = |e| DiskError::io("list", &log.dir, e);
-        let mut segments = BTreeMap::new();
+        let (mut segments, mut holes) = (BTreeMap::new(), BTreeMap::new());
         let entries = match std::fs::read_dir(&log.dir) {
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => return Ok(log),
             entries => entries.map_err(listed)?,
         };
         for entry in entries {
             let entry = entry.map_err(listed)?;
-            let size = entry.metadata().map_err(listed)?.len();
+            let meta = entry.metadata().map_err(listed)?;
             let name = entry.file_name();
             match name.to_str().and_then(|name| u32::from_str_radix(name, 16).ok()) {
                 Some(number) if log.path(number).file_name() == Some(&name) => {
-                    segments.insert(number, SegmentUsage::empty(number, size));
+                    segments.insert(number, SegmentUsage::empty(number, meta.len()));
+                    holes.extend(first_hole(&entry.path(), &meta).map(|hole| (number, hole)));
                 }
                 _ => tracing::warn!(name = %entry.path().display(), "ignoring unexpected file in the log directory"),
             }
@@ -154,6 +157,7 @@ impl Log {
             // Until a `Tail` is opened, no segment counts as created in advance.
             last: segments.last_key_value().map_or(0, |(number, _)| *number),
             segments,
+            holes,
             ..Files::default()
         };
         Ok(log)
@@ -293,6 +297,16 @@ impl Log {
             .segments
             .get(&spot.segment)
             .is_some_and(|segment| end <= segment.size)
+    }
+
+    /// Returns whether the segment of `spot` had a hole before its end at the start.
+    pub(crate) fn may_lack(&self, spot: BlobLocation) -> bool {
+        let end = u64::from(spot.offset) + u64::from(spot.length);
+        self.files
+            .lock()
+            .holes
+            .get(&spot.segment)
+            .is_some_and(|hole| *hole < end)
     }
 
     /// Returns the file of the segment `number`; `None` if there is no such segment.

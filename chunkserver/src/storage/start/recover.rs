@@ -12,11 +12,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 use gabion_protocol::ChunkId;
+use gabion_protocol::buffer::Pool;
 
 use super::parallel::ProgressCounter;
 use crate::storage::checks::disk_inventory::DiskInventory;
+use crate::storage::checks::reread::{check_file, damage_in};
 use crate::storage::chunks::data_dirs::{chunk_path, for_each_file, open_data_dirs};
 use crate::storage::disks::reserve_file::ReserveFile;
+use crate::storage::disks::space::first_hole;
 use crate::storage::error::{DiskError, index_error};
 use crate::storage::index::record::{Record, State};
 use crate::storage::index::{Index, rebuild};
@@ -93,7 +96,7 @@ fn recover(
     })?;
     if index.lost_blobs > 0 {
         let (dir, chunks) = (dir.display(), index.lost_blobs);
-        tracing::error!(%dir, chunks, "small chunks are lost, because a log segment is missing or too short");
+        tracing::error!(%dir, chunks, "small chunks may be lost, because a log segment is missing or incomplete");
     }
     if files.len() > FILES_AT_START_MAX || !has_read_records || index.lost_blobs > 0 {
         found.has_unchecked_files = true;
@@ -122,10 +125,14 @@ fn recover(
     Ok(found)
 }
 
-/// Compares the file of a sealed chunk with its record, and returns what is wrong with it.
+/// Compares the file of a sealed chunk with its record, and returns what is wrong with it. Only a file with holes is read.
 pub(in crate::storage) fn file_damage(dir: &Path, chunk: ChunkId, record: &Record) -> Option<String> {
-    match std::fs::metadata(chunk_path(dir, chunk)) {
-        Ok(meta) if meta.len() == record.length => None,
+    let path = chunk_path(dir, chunk);
+    match std::fs::metadata(&path) {
+        Ok(meta) if meta.len() == record.length => {
+            first_hole(&path, &meta)?;
+            damage_in(check_file(path, record, &Pool::new(0)).ok()?)
+        }
         Ok(meta) => Some(format!(
             "the chunk file has {} bytes instead of {}",
             meta.len(),

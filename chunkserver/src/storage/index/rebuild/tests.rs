@@ -18,8 +18,7 @@ async fn add_table(dir: &Path, counters: impl Iterator<Item = u64>) -> std::path
     }
     let found = store.find(chunk(0), ReplicaNumber(1)).await.unwrap().unwrap();
     let add = |counter| {
-        let file = fs::File::create(chunk_path(dir, chunk(counter))).unwrap();
-        file.set_len(LENGTH as u64).unwrap();
+        fs::hard_link(chunk_path(dir, chunk(0)), chunk_path(dir, chunk(counter))).unwrap();
         put(chunk(counter), Arc::clone(&found.record))
     };
     found.disk.commit(counters.map(add).collect()).await.unwrap();
