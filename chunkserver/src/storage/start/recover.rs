@@ -8,6 +8,7 @@
 //! (`checks::files`). The same holds for a disk with many small chunks, whose records the start does not read, and for one
 //! whose log has lost some.
 
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -22,7 +23,7 @@ use crate::storage::disks::reserve_file::ReserveFile;
 use crate::storage::disks::space::first_hole;
 use crate::storage::error::{DiskError, index_error};
 use crate::storage::index::record::{Record, State};
-use crate::storage::index::{Index, rebuild};
+use crate::storage::index::{Index, database, rebuild};
 use crate::storage::scheduler::Scheduler;
 
 /// Most files of one disk that a start compares with their records: a few seconds on a spinning disk.
@@ -60,6 +61,10 @@ pub(in crate::storage) fn open_index(
             DiskInventory::default(),
         );
         pulse.tick();
+        // The records name files, and RocksDB creates its own files for everybody to read.
+        if let Err(error) = std::fs::set_permissions(dir.join(database::DIR_NAME), PermissionsExt::from_mode(0o700)) {
+            tracing::warn!(dir = %dir.display(), %error, "cannot make the index private");
+        }
         let recovered = recover(dir, &index, &holdings, pulse)?;
         Ok((index, holdings, recovered))
     };

@@ -22,6 +22,7 @@ pub(crate) mod stale;
 
 use std::fs::{File, TryLockError};
 use std::io::{Read, Seek, Write};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -94,6 +95,7 @@ impl Directory {
         let space = Space::open(path, room)?;
         name_owner(path, &mut lock)?;
         crate::restore::installation::complete(path)?;
+        make_private(path);
         let identity = identity(cluster, id);
         let (identity_path, boot_path) = (path.join("identity"), path.join("boot"));
         let (boot, life) = match durable::read_file(&identity_path)? {
@@ -178,6 +180,17 @@ impl Directory {
             durable::write_file(&path, b"")?;
         }
         Ok(())
+    }
+}
+
+/// Closes the subdirectories with metadata to other users. Earlier releases and copies of a directory may have left them open.
+fn make_private(path: &Path) {
+    for name in [crate::LOG_DIR, crate::STATE_DIR, crate::SNAPSHOT_DIR] {
+        if let Err(error) = std::fs::set_permissions(path.join(name), PermissionsExt::from_mode(0o700))
+            && error.kind() != std::io::ErrorKind::NotFound
+        {
+            tracing::warn!(dir = %path.display(), name, %error, "cannot make a directory private");
+        }
     }
 }
 

@@ -11,10 +11,10 @@ pub(crate) use gabion_protocol::durable::temporary_name;
 
 use super::StoreError;
 
-/// Creates the directory and its missing parents, durably.
+/// Creates the directory and its missing parents, durably. They are private, because the metadata includes S3 secrets.
 pub fn create_dir(path: &Path) -> Result<(), StoreError> {
     Required
-        .create_dir(path, 0o777)
+        .create_dir(path, 0o700)
         .map_err(StoreError::file("create the directory", path))
 }
 
