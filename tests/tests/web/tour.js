@@ -56,6 +56,11 @@ main(async () => {
   const archive = await downloaded(link("Download"));
   execFileSync("python3", ["-m", "zipfile", "-e", await archive.path(), "unpacked"]);
   execFileSync("diff", ["-r", "Photos", "unpacked/lab/Photos"]);
+  // Only the extended timestamp means the same in every zone.
+  const modified = JSON.parse(await gabion("stat", "-o", "json", "/lab/Photos/2026/Screen.png")).entries[0].modified;
+  const timestamp = Buffer.from("UT\x05\0\x01....", "latin1");
+  timestamp.writeUInt32LE(Math.floor(Date.parse(modified) / 1000), 5);
+  assert.ok(fs.readFileSync(await archive.path()).includes(timestamp));
   assert.match(fs.readFileSync("unpacked/Not included.txt", "utf8"), /^lab\/Private: you may not open it/);
 
   // Names and contents stay text.

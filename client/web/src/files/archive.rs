@@ -11,7 +11,7 @@ use gabion_protocol::permissions::{READ, SEARCH};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
-use zip::write::{SimpleFileOptions, StreamWriter};
+use zip::write::{FullFileOptions, SimpleFileOptions, StreamWriter};
 use zip::{CompressionMethod, DateTime, ZipWriter};
 
 use super::{Files, Found, filter, is_regular};
@@ -57,7 +57,7 @@ struct Directory {
     after: Option<String>,
 }
 
-fn options(found: &Metadata) -> SimpleFileOptions {
+fn options(found: &Metadata) -> FullFileOptions<'static, 'static> {
     let time = jiff::Timestamp::from_millisecond(found.entry.modified_ms)
         .unwrap_or_default()
         .to_zoned(jiff::tz::TimeZone::UTC);
@@ -65,10 +65,14 @@ fn options(found: &Metadata) -> SimpleFileOptions {
         [time.month(), time.day(), time.hour(), time.minute(), time.second()].map(i8::unsigned_abs);
     let time =
         DateTime::from_date_and_time(time.year().unsigned_abs(), month, day, hour, minute, second).unwrap_or_default();
-    let options = SimpleFileOptions::default()
+    let options = FullFileOptions::default()
         .compression_method(CompressionMethod::Stored)
         .last_modified_time(time);
-    options
+    // That time has no zone, so programs take it for their local one. They prefer this field if it is there.
+    let seconds = u32::try_from(found.entry.modified_ms.div_euclid(1000)).ok();
+    let exact = seconds.and_then(|seconds| options.clone().with_extended_timestamp(Some(seconds), None, None).ok());
+    exact
+        .unwrap_or(options)
         .unix_permissions(found.entry.mode)
         .large_file(found.entry.is_file() && found.entry.length >= u32::MAX.into())
 }
@@ -145,7 +149,7 @@ impl Files {
     async fn write_archive(
         &self,
         top: Directory,
-        top_options: SimpleFileOptions,
+        top_options: FullFileOptions<'static, 'static>,
         sender: mpsc::Sender<io::Result<Bytes>>,
     ) -> io::Result<()> {
         let (pending, failure) = (Pending::default(), |problem: Problem| io::Error::other(problem.message));
