@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
-use gabion_protocol::limits::HARD_LINKS_MAX;
+use gabion_protocol::limits::{BATCH_ROWS_MAX, HARD_LINKS_MAX};
 use gabion_protocol::permissions::{Acl, LINUX_ACCESS_ACL};
 use gabion_tests::Cluster;
 use rustix::fs::{XattrFlags, setxattr};
@@ -34,6 +34,22 @@ fn a_copy_is_as_private_as_its_source() {
         "/up/home /up/home/1 /up/home/9 /synced/home /synced/home/5 /contents",
     );
     assert_modes(&cluster, 0o755, "/up /up/home/1/deep");
+}
+
+#[test]
+fn joined_files_respect_the_windows_acl_of_any_part() {
+    let cluster = Cluster::borrowed();
+    // One command of the masters does not take this many parts.
+    let many = "/header ".repeat(BATCH_ROWS_MAX);
+    shell(
+        &cluster,
+        &format!(
+            "echo x > f; gabion upload f /header; gabion upload f /salaries; gabion xattr set /salaries security.NTACL x
+            gabion concat /header /salaries /few; gabion concat {many} /salaries /many"
+        ),
+    );
+    assert_modes(&cluster, 0o644, "/header /salaries");
+    assert_modes(&cluster, 0o600, "/few /many");
 }
 
 #[test]

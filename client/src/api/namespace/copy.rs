@@ -174,17 +174,25 @@ impl Client {
         let (masters, mut mode) = (&self.state.masters, first.mode);
         let session = masters.session().await?;
         if !is_verbatim() {
-            let found = self
-                .at(Ino::ROOT)
-                .query(&sources[0], AttributeFilter::All, MetadataRead::Stat)
+            let parts: Vec<NewMode> = stream::iter(sources.iter().cloned())
+                .map(|source| async move {
+                    let found = self
+                        .at(Ino::ROOT)
+                        .query(&source, AttributeFilter::All, MetadataRead::Stat)
+                        .await?;
+                    let source = Permissions::of(&edit::metadata(found)?);
+                    Ok::<_, WireError>(NewMode::copy(&source, NewEntry::File, self.state.config.umask))
+                })
+                .buffered(AT_ONCE)
+                .try_collect()
                 .await?;
-            let source = Permissions::with_attributes(mode, &edit::metadata(found)?.attributes);
-            let mut asked = NewMode::copy(&source, NewEntry::File, self.state.config.umask);
             // The result allows only what each of its parts allows.
-            for other in &originals[1..] {
-                (asked.mode, asked.masked) = (asked.mode & other.mode, asked.masked & other.mode);
-            }
-            mode = asked.encode();
+            let common = parts.into_iter().reduce(|all, part| NewMode {
+                mode: all.mode & part.mode,
+                masked: all.masked & part.masked,
+                ..all
+            });
+            mode = common.ok_or_else(unexpected_from_master)?.encode();
         }
         let open = Op::OpenSized {
             path: to.clone(),
