@@ -13,7 +13,7 @@ use gabion_protocol::erasure::PROXY;
 use gabion_protocol::frame::{Frame, Kind};
 use gabion_protocol::keys::Role;
 use gabion_protocol::limits::STREAMS_PER_CONNECTION_MAX;
-use gabion_protocol::messages::data::{ReplicaCheck, ReplicaRecord, Request, Response};
+use gabion_protocol::messages::data::{ReplicaCheck, Request, Response};
 use gabion_protocol::messages::{Answer, decode, encode};
 use gabion_protocol::net::{Connection, Incoming, Outgoing};
 use gabion_protocol::token::{Grant, Mode, Token};
@@ -246,17 +246,7 @@ impl ConnectionHandler {
                     Ok(Response::Verified(verdict))
                 });
             }
-            Request::Describe { token } => {
-                self.spawn(Operation::Other, room, stream, async move {
-                    let record = describe(&pipeline, &token).await?;
-                    Ok(Response::Described {
-                        owner: record.owner,
-                        file_offset: record.file_offset,
-                        length: record.length,
-                        crc: record.crc,
-                    })
-                });
-            }
+            Request::Retired5(never) => match never {},
             Request::DescribeReplica { token } => {
                 let asker = peer.clone();
                 self.spawn(Operation::Other, room, stream, async move {
@@ -267,7 +257,10 @@ impl ConnectionHandler {
                             format!("{asker} is not allowed to read salvage hints"),
                         ));
                     }
-                    describe(&pipeline, &token).await.map(Response::Replica)
+                    let grant = reading(&pipeline, &token)?;
+                    let mut record = pipeline.store.describe(grant.chunk, grant.replica).await?;
+                    record.crc = visible_crc(&pipeline, &grant, record.crc);
+                    Ok(Response::Replica(record))
                 });
             }
             Request::Hints(_) => return Err(broken("salvage hints were sent without a write request")),
@@ -448,14 +441,6 @@ fn refusal(pipeline: &Pipeline, grant: &Grant, error: &DiskError) -> WireError {
         return WireError::new(ErrorCode::BadToken, message).help("ask a master for the chunk's current location");
     }
     error.to_wire()
-}
-
-/// Returns what the index has about a replica.
-async fn describe(pipeline: &Pipeline, token: &Token) -> Answer<ReplicaRecord> {
-    let grant = reading(pipeline, token)?;
-    let mut record = pipeline.store.describe(grant.chunk, grant.replica).await?;
-    record.crc = visible_crc(pipeline, &grant, record.crc);
-    Ok(record)
 }
 
 /// Returns what the holder of `grant` may know about the CRC of its chunk.

@@ -6,6 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::Retired;
 use crate::error::WireError;
 use crate::hint::Hint;
 use crate::ids::{ChunkId, Generation, Ino, ReplicaNumber, ServerId, UploadGeneration};
@@ -87,12 +88,8 @@ pub enum Request {
     /// Asks whether the server is alive; answered with [`Response::Alive`]. A writer probes a hop that makes no
     /// progress. The server ignores any payload, so a sender can use one to measure the path.
     Probe,
-    /// Asks what the server's index records of a sealed chunk; answered with [`Response::Described`]. A chunkserver
-    /// that replicates the chunk stores the same beside its replica.
-    Describe {
-        /// The right to read the chunk.
-        token: Token,
-    },
+    /// Not in use.
+    Retired5(Retired),
     /// As [`Self::PutSmall`], for a record that is appended to a file. Records that arrive at one time for the same
     /// file and the same servers share the chunk of one of them, and go to the masters in one batch; answered with
     /// [`Response::Appended`]. After an error the append is in doubt: the masters know its outcome by the request id in
@@ -125,7 +122,8 @@ pub enum Request {
     /// Part of the encoding of [`WriteSpec::hint`], and not a request of its own.
     #[doc(hidden)]
     Hints(Vec<Hint>),
-    /// As [`Self::Describe`], but answered with [`Response::Replica`], which includes the hint.
+    /// Asks what the server's index records of a sealed chunk; answered with [`Response::Replica`]. A chunkserver that
+    /// replicates the chunk stores the same beside its replica.
     DescribeReplica {
         /// The right to read the chunk.
         token: Token,
@@ -202,17 +200,8 @@ pub enum Response {
     Verified(ReplicaCheck),
     /// The server is alive.
     Alive,
-    /// What the server's index records of a sealed chunk.
-    Described {
-        /// The file that the chunk was written for.
-        owner: Ino,
-        /// Offset in that file at which the chunk begins.
-        file_offset: u64,
-        /// Length of the chunk, bytes.
-        length: u64,
-        /// CRC-32 of the chunk.
-        crc: u32,
-    },
+    /// Not in use.
+    Retired5(Retired),
     /// The record is on disk on every hop of the chain, and the masters have appended it to its file.
     Appended {
         /// The chunk that holds the record, perhaps one that was granted to another writer.

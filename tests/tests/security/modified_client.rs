@@ -326,10 +326,8 @@ fn a_token_gives_only_the_bytes_that_its_file_shows() {
             chunk_crc: extent.chunk_crc,
         };
         assert!(response == expected && payload == bytes, "{path}: {response:?}");
-        for request in [data::Request::Verify { token }, data::Request::Describe { token }] {
-            let answer = format!("{:?}", ask(request).unwrap().0);
-            assert!(answer.contains(&format!("crc: {}", extent.chunk_crc)), "{answer}");
-        }
+        let answer = format!("{:?}", ask(data::Request::Verify { token }).unwrap().0);
+        assert!(answer.contains(&format!("crc: {}", extent.chunk_crc)), "{answer}");
         let mut unlimited = token;
         unlimited.grant.session = raw.session;
         assert_eq!(code(ask(read(unlimited))), ErrorCode::BadToken);

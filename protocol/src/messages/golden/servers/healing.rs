@@ -4,7 +4,6 @@ use crate::messages::golden::*;
 
 /// What repair says, after all that was frozen before it.
 pub(crate) fn repair() -> Vec<String> {
-    use data::{Request, Response};
     use master::{ChunkProblem, Order, OrderResult, Query, ReplicaSource, ReplicateOrder};
     let (chunk, replica) = (chunk(), ReplicaNumber(2));
     let source = ReplicaSource {
@@ -60,12 +59,6 @@ pub(crate) fn repair() -> Vec<String> {
         chunks: vec![troubled],
         next: Some(chunk),
     };
-    let described = Response::Described {
-        owner: Ino(2),
-        file_offset: 3,
-        length: 300,
-        crc: 5,
-    };
     let mut all = lines("order", &[Order::Replicate(copy)]);
     all.extend(lines("order done", &[copied, failed, differs]));
     all.extend(lines("query", &queries));
@@ -73,8 +66,6 @@ pub(crate) fn repair() -> Vec<String> {
         "master response",
         &[page, master::Response::Repairs { copying: 7 }],
     ));
-    all.extend(lines("data request", &[Request::Describe { token: token() }]));
-    all.extend(lines("data response", &[described]));
     all
 }
 
