@@ -33,9 +33,9 @@ fn child_writes_and_acks() {
                 for n in (first + lane..).step_by(4) {
                     let new = new_chunk(n);
                     if n.is_multiple_of(2) {
-                        put_small(&store, new, &content(n, 20_000)).await.unwrap();
+                        put_small(&store, &new, &content(n, 20_000)).await.unwrap();
                     } else {
-                        write(&store, new, &content(n, 1_200_000)).await.unwrap();
+                        write(&store, &new, &content(n, 1_200_000)).await.unwrap();
                     }
                     // One write call per line: a line is there whole or not at all.
                     std::io::stdout().write_all(format!("acked {n}\n").as_bytes()).unwrap();
@@ -73,7 +73,7 @@ async fn check(dir: &Path, acked: &[u64]) {
     for n in acked {
         let len = if n.is_multiple_of(2) { 20_000 } else { 1_200_000 };
         assert_eq!(
-            read(&store, new_chunk(*n)).await.unwrap(),
+            read(&store, &new_chunk(*n)).await.unwrap(),
             content(*n, len),
             "chunk {n}"
         );

@@ -29,8 +29,8 @@ async fn what_is_sealed_is_read_back_and_has_a_file_if_it_is_large() {
     let store = open(dir.path());
     for (n, len) in LENGTHS.into_iter().enumerate() {
         let (new, bytes) = (new_chunk(n as u64), content(n as u64, len));
-        write(&store, new, &bytes).await.unwrap();
-        assert_eq!(read(&store, new).await.unwrap(), bytes);
+        write(&store, &new, &bytes).await.unwrap();
+        assert_eq!(read(&store, &new).await.unwrap(), bytes);
         assert_eq!(
             std::fs::read(data_file(dir.path(), n as u64)).ok(),
             (len >= 1 << 20).then(|| bytes.to_vec()),
@@ -52,18 +52,18 @@ async fn small_chunks_live_in_the_index_and_a_repeated_put_is_fine() {
     let store = open(dir.path());
     for (n, len) in [0, 1, 65_536, 65_537, 131_072].into_iter().enumerate() {
         let (new, bytes) = (new_chunk(n as u64), content(n as u64, len));
-        let first = put_small(&store, new, &bytes).await.unwrap();
+        let first = put_small(&store, &new, &bytes).await.unwrap();
         assert_eq!(first, (len as u64, crc(&bytes)));
         assert_eq!(
-            put_small(&store, new, &bytes).await.unwrap(),
+            put_small(&store, &new, &bytes).await.unwrap(),
             first,
             "a lost answer is asked for again"
         );
         if len > 0 {
-            assert_eq!(read(&store, new).await.unwrap(), bytes);
+            assert_eq!(read(&store, &new).await.unwrap(), bytes);
             let other = content(99, len);
             assert!(matches!(
-                put_small(&store, new, &other).await,
+                put_small(&store, &new, &other).await,
                 Err(DiskError::Fenced { .. })
             ));
         }
@@ -75,10 +75,10 @@ async fn small_chunks_live_in_the_index_and_a_repeated_put_is_fine() {
     }
     let (new, bytes) = (new_chunk(77), content(1, 131_073));
     assert!(
-        matches!(put_small(&store, new, &bytes).await, Err(DiskError::Mismatch { .. })),
+        matches!(put_small(&store, &new, &bytes).await, Err(DiskError::Mismatch { .. })),
         "too large"
     );
-    assert!(matches!(read(&store, new).await, Err(DiskError::Missing { .. })));
+    assert!(matches!(read(&store, &new).await, Err(DiskError::Missing { .. })));
 }
 
 #[gabion_simulated_kernel::test]
@@ -86,24 +86,33 @@ async fn writes_are_fenced_by_generation_replica_and_seal() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let new = new_chunk(1);
-    let open_chunk = begin_file(&store, new).await;
-    assert!(matches!(store.open_write(new).await, Err(DiskError::InUse { .. })));
-    assert!(matches!(read(&store, new).await, Err(DiskError::Unsealed { .. })));
+    let open_chunk = begin_file(&store, &new).await;
+    assert!(matches!(
+        store.open_write(new.clone()).await,
+        Err(DiskError::InUse { .. })
+    ));
+    assert!(matches!(read(&store, &new).await, Err(DiskError::Unsealed { .. })));
     drop(open_chunk);
-    let mut later = new;
+    let mut later = new.clone();
     later.generation = Generation(2);
-    write(&store, later, &content(1, 200_000)).await.unwrap();
-    for refused in [new, later] {
-        assert!(matches!(store.open_write(refused).await, Err(DiskError::Fenced { .. })));
+    write(&store, &later, &content(1, 200_000)).await.unwrap();
+    for refused in [&new, &later] {
+        assert!(matches!(
+            store.open_write(refused.clone()).await,
+            Err(DiskError::Fenced { .. })
+        ));
     }
-    let mut other = later;
+    let mut other = later.clone();
     other.replica = ReplicaNumber(1);
-    assert!(matches!(store.open_write(other).await, Err(DiskError::Fenced { .. })));
+    assert!(matches!(
+        store.open_write(other.clone()).await,
+        Err(DiskError::Fenced { .. })
+    ));
     assert!(
-        matches!(read(&store, other).await, Err(DiskError::Missing { .. })),
+        matches!(read(&store, &other).await, Err(DiskError::Missing { .. })),
         "another replica is not this one"
     );
-    assert_eq!(read(&store, later).await.unwrap(), content(1, 200_000));
+    assert_eq!(read(&store, &later).await.unwrap(), content(1, 200_000));
 }
 
 #[gabion_simulated_kernel::test]
@@ -111,12 +120,12 @@ async fn an_open_chunk_is_written_again_from_scratch() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let new = new_chunk(1);
-    let first = store.open_write(new).await.unwrap();
+    let first = store.open_write(new.clone()).await.unwrap();
     first.write(0, vec![content(1, 1 << 20)]).await.unwrap();
     drop(first);
     let bytes = content(2, 100_000);
-    write(&store, new, &bytes).await.unwrap();
-    assert_eq!(read(&store, new).await.unwrap(), bytes);
+    write(&store, &new, &bytes).await.unwrap();
+    assert_eq!(read(&store, &new).await.unwrap(), bytes);
     assert_eq!(store.load().chunks, 1);
 }
 
@@ -127,7 +136,7 @@ async fn a_stream_of_short_packets_stays_in_memory_until_it_needs_a_file() {
     let store = open(dir.path());
     for blocks in [15, 20] {
         let (new, bytes) = (new_chunk(blocks), content(blocks, blocks as usize * BLOCK));
-        let (mut stream, mut writes) = (store.open_write(new).await.unwrap(), Vec::new());
+        let (mut stream, mut writes) = (store.open_write(new.clone()).await.unwrap(), Vec::new());
         for part in bytes.chunks(BLOCK).map(|part| bytes.slice_ref(part)) {
             let offset = stream.length();
             stream.append(&Packet::computed(offset, part.clone())).unwrap();
@@ -136,7 +145,7 @@ async fn a_stream_of_short_packets_stays_in_memory_until_it_needs_a_file() {
         futures_util::future::try_join_all(writes).await.unwrap();
         assert_eq!(data_file(dir.path(), blocks).exists(), blocks == 20);
         stream.seal(bytes.len() as u64, crc(&bytes)).await.unwrap();
-        assert!(read(&store, new).await.unwrap() == bytes);
+        assert!(read(&store, &new).await.unwrap() == bytes);
     }
     let third = store.read(chunk(15), new_chunk(15).replica, 2 * BLOCK as u64, 1).await;
     assert!(matches!(third.unwrap().data, Data::Bytes(bytes) if bytes == content(15, 3 * BLOCK)[2 * BLOCK..]));
@@ -147,9 +156,9 @@ async fn a_seal_that_does_not_fit_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let new = new_chunk(1);
-    let chunk = begin_file(&store, new).await;
+    let chunk = begin_file(&store, &new).await;
     assert!(matches!(chunk.seal(1, 0).await, Err(DiskError::Mismatch { .. })));
-    assert!(matches!(read(&store, new).await, Err(DiskError::Unsealed { .. })));
+    assert!(matches!(read(&store, &new).await, Err(DiskError::Unsealed { .. })));
 }
 
 #[gabion_simulated_kernel::test]
@@ -157,21 +166,24 @@ async fn a_dropped_replica_is_not_written_again() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let (large, small, late) = (new_chunk(1), new_chunk(2), new_chunk(3));
-    write(&store, large, &content(1, FILE_LEN)).await.unwrap();
-    put_small(&store, small, &content(2, 3000)).await.unwrap();
+    write(&store, &large, &content(1, FILE_LEN)).await.unwrap();
+    put_small(&store, &small, &content(2, 3000)).await.unwrap();
     // The last one was never here: its writer comes after the order.
-    let orders = [large, small, late].map(|new| (new.chunk, new.replica));
+    let orders = [&large, &small, &late].map(|new| (new.chunk, new.replica));
     assert_eq!(store.drop_replicas(&orders).await.len(), 3);
     for new in [large, small, late] {
-        assert!(matches!(store.open_write(new).await, Err(DiskError::Fenced { .. })));
-        let put = put_small(&store, new, &content(2, 3000)).await;
+        assert!(matches!(
+            store.open_write(new.clone()).await,
+            Err(DiskError::Fenced { .. })
+        ));
+        let put = put_small(&store, &new, &content(2, 3000)).await;
         assert!(matches!(put, Err(DiskError::Fenced { .. })));
     }
     let another = NewChunk {
         replica: ReplicaNumber(77),
-        ..late
+        ..new_chunk(3)
     };
-    write(&store, another, &content(3, FILE_LEN)).await.unwrap();
+    write(&store, &another, &content(3, FILE_LEN)).await.unwrap();
     assert_eq!(store.load().chunks, 1);
 }
 
@@ -180,7 +192,7 @@ async fn a_drop_stops_the_writer_of_its_own_replica_only() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let new = new_chunk(1);
-    let writing = store.open_write(new).await.unwrap();
+    let writing = store.open_write(new.clone()).await.unwrap();
     let stopped = async || {
         let short = std::time::Duration::from_millis(50);
         tokio::time::timeout(short, writing.cancelled()).await.is_ok()
@@ -196,8 +208,8 @@ async fn drops_name_their_replica_and_leave_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let (large, small) = (new_chunk(1), new_chunk(2));
-    write(&store, large, &content(1, FILE_LEN)).await.unwrap();
-    put_small(&store, small, &content(2, 3000)).await.unwrap();
+    write(&store, &large, &content(1, FILE_LEN)).await.unwrap();
+    put_small(&store, &small, &content(2, 3000)).await.unwrap();
     let wrong_replica = (large.chunk, ReplicaNumber(9));
     let never_here = (chunk(99), ReplicaNumber(3));
     assert_eq!(
@@ -205,17 +217,17 @@ async fn drops_name_their_replica_and_leave_nothing() {
         [wrong_replica, never_here]
     );
     assert!(
-        read(&store, large).await.is_ok(),
+        read(&store, &large).await.is_ok(),
         "another replica's order drops nothing"
     );
     let orders = [(large.chunk, large.replica), (small.chunk, small.replica)];
     assert_eq!(store.drop_replicas(&orders).await, orders);
     assert!(!data_file(dir.path(), 1).exists());
     for new in [large, small] {
-        assert!(matches!(read(&store, new).await, Err(DiskError::Missing { .. })));
+        assert!(matches!(read(&store, &new).await, Err(DiskError::Missing { .. })));
     }
     assert_eq!(store.load().chunks, 0);
-    let writing = begin_file(&store, new_chunk(3)).await;
+    let writing = begin_file(&store, &new_chunk(3)).await;
     let order = [(chunk(3), new_chunk(3).replica)];
     assert!(
         store.drop_replicas(&order).await.is_empty(),
@@ -260,7 +272,7 @@ async fn a_lost_identity_or_index_is_not_an_empty_disk() {
     for lost in ["disk.id", "index"] {
         let dir = tempfile::tempdir().unwrap();
         let store = open(dir.path());
-        write(&store, new_chunk(1), &content(1, FILE_LEN)).await.unwrap();
+        write(&store, &new_chunk(1), &content(1, FILE_LEN)).await.unwrap();
         store.close().await;
         drop(store);
         let path = dir.path().join(lost);
@@ -311,20 +323,20 @@ async fn a_flipped_bit_in_a_data_file_is_found_and_the_replica_set_aside() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let new = new_chunk(1);
-    write(&store, new, &content(1, FILE_LEN)).await.unwrap();
+    write(&store, &new, &content(1, FILE_LEN)).await.unwrap();
     flip(&data_file(dir.path(), 1), 700_000);
-    assert!(read(&store, new).await.is_err(), "the reader sees it");
+    assert!(read(&store, &new).await.is_err(), "the reader sees it");
     let verdict = store.verify(new.chunk, new.replica).await.unwrap();
     assert!(
         matches!(verdict, ReplicaCheck::Damaged { offset: 655_360, .. }),
         "{verdict:?}"
     );
     assert_eq!(store.damage()[0].replica, new.replica);
-    assert!(matches!(read(&store, new).await, Err(DiskError::SetAside { .. })));
+    assert!(matches!(read(&store, &new).await, Err(DiskError::SetAside { .. })));
     drop(store);
     let store = open(dir.path());
     assert!(
-        matches!(read(&store, new).await, Err(DiskError::SetAside { .. })),
+        matches!(read(&store, &new).await, Err(DiskError::SetAside { .. })),
         "also after a restart"
     );
     assert!(data_file(dir.path(), 1).exists(), "kept until it is ordered dropped");
@@ -342,7 +354,7 @@ async fn a_cut_or_lost_file_is_damage_not_absence() {
         let dir = tempfile::tempdir().unwrap();
         let store = open(dir.path());
         let new = new_chunk(1);
-        write(&store, new, &content(1, FILE_LEN)).await.unwrap();
+        write(&store, &new, &content(1, FILE_LEN)).await.unwrap();
         store.close().await;
         drop(store);
         let path = data_file(dir.path(), 1);
@@ -358,7 +370,7 @@ async fn a_cut_or_lost_file_is_damage_not_absence() {
         let (store, recovered) = Store::open(&options(dir.path())).unwrap();
         assert_eq!(recovered[0].damaged.len(), 1);
         assert_eq!(store.damage().len(), 1);
-        assert!(matches!(read(&store, new).await, Err(DiskError::Damaged { .. })));
+        assert!(matches!(read(&store, &new).await, Err(DiskError::Damaged { .. })));
         assert!(matches!(
             store.verify(new.chunk, new.replica).await.unwrap(),
             ReplicaCheck::Damaged { .. }
@@ -380,9 +392,9 @@ async fn filled(dir: &Path) -> (Store, Vec<(u64, usize)>) {
     for n in 0..12 {
         let len = if n % 3 == 0 { FILE_LEN } else { 9_000 };
         if n % 3 == 0 {
-            write(&store, new_chunk(n), &content(n, len)).await.unwrap();
+            write(&store, &new_chunk(n), &content(n, len)).await.unwrap();
         } else {
-            put_small(&store, new_chunk(n), &content(n, len)).await.unwrap();
+            put_small(&store, &new_chunk(n), &content(n, len)).await.unwrap();
         }
         held.push((n, len));
     }
@@ -394,7 +406,7 @@ async fn count_lost(dir: &Path, held: &[(u64, usize)], what: &str) -> usize {
     let (store, _) = Store::open(&options(dir)).unwrap_or_else(|error| panic!("{what}: {error}"));
     let mut lost = 0;
     for (n, len) in held {
-        match read(&store, new_chunk(*n)).await {
+        match read(&store, &new_chunk(*n)).await {
             Ok(bytes) => assert_eq!(bytes, content(*n, *len), "{what}: chunk {n}"),
             Err(_) => lost += 1,
         }
@@ -483,17 +495,17 @@ async fn a_log_cut_short_loses_only_what_was_being_written() {
     let store = open(killed.path());
     let (last, before) = held.split_last().unwrap();
     for (n, len) in before {
-        assert_eq!(read(&store, new_chunk(*n)).await.unwrap(), content(*n, *len));
+        assert_eq!(read(&store, &new_chunk(*n)).await.unwrap(), content(*n, *len));
     }
     assert!(matches!(
-        read(&store, new_chunk(last.0)).await,
+        read(&store, &new_chunk(last.0)).await,
         Err(DiskError::Missing { .. })
     ));
     // Its place is taken by what comes next, which is found after the next kill.
-    put_small(&store, new_chunk(99), &content(99, 9_000)).await.unwrap();
+    put_small(&store, &new_chunk(99), &content(99, 9_000)).await.unwrap();
     let again = killed_now(killed.path());
     let store = open(again.path());
-    assert_eq!(read(&store, new_chunk(99)).await.unwrap(), content(99, 9_000));
+    assert_eq!(read(&store, &new_chunk(99)).await.unwrap(), content(99, 9_000));
 }
 
 #[tokio::test]
@@ -508,7 +520,7 @@ async fn a_full_disk_refuses_writes_and_goes_on_reading_and_dropping() {
     let mut sealed = Vec::new();
     let error = loop {
         let new = new_chunk(sealed.len() as u64);
-        match write(&store, new, &content(1, 4 << 20)).await {
+        match write(&store, &new, &content(1, 4 << 20)).await {
             Ok(()) => sealed.push(new),
             Err(error) => break error,
         }
@@ -517,13 +529,13 @@ async fn a_full_disk_refuses_writes_and_goes_on_reading_and_dropping() {
     assert!(matches!(error, DiskError::NoSpace { .. }), "{error}");
     assert!(!sealed.is_empty());
     for new in &sealed {
-        assert_eq!(read(&store, *new).await.unwrap(), content(1, 4 << 20));
+        assert_eq!(read(&store, new).await.unwrap(), content(1, 4 << 20));
     }
-    let small = put_small(&store, new_chunk(500), &content(2, 100)).await;
+    let small = put_small(&store, &new_chunk(500), &content(2, 100)).await;
     assert!(matches!(small, Err(DiskError::NoSpace { .. }) | Ok(_)));
     let orders: Vec<_> = sealed.iter().map(|new| (new.chunk, new.replica)).collect();
     assert_eq!(store.drop_replicas(&orders).await, orders);
-    write(&store, new_chunk(900), &content(3, 4 << 20)).await.unwrap();
+    write(&store, &new_chunk(900), &content(3, 4 << 20)).await.unwrap();
     store.close().await;
     drop(store);
 }
@@ -545,11 +557,11 @@ async fn a_disk_without_inodes_is_full_and_has_not_failed() {
     while std::fs::File::create(strangers.join(made.to_string())).is_ok() {
         made += 1;
     }
-    let error = write(&store, new_chunk(1), &content(1, 1 << 20)).await.unwrap_err();
+    let error = write(&store, &new_chunk(1), &content(1, 1 << 20)).await.unwrap_err();
     assert!(matches!(error, DiskError::Full { .. }), "{error}");
     assert_eq!(store.load().disks_failed, 0);
     std::fs::remove_dir_all(&strangers).unwrap();
-    write(&store, new_chunk(1), &content(1, 1 << 20)).await.unwrap();
+    write(&store, &new_chunk(1), &content(1, 1 << 20)).await.unwrap();
     store.close().await;
     drop(store);
 }
@@ -575,7 +587,7 @@ async fn preallocation_of_many_files_leaves_the_reserve_whole() {
             bytes_max: 40 << 20,
             ..new_chunk(counter)
         };
-        open.push((new, store.open_write(new).await.unwrap()));
+        open.push((new.clone(), store.open_write(new).await.unwrap()));
     }
     let mut refused = 0;
     for at in (0..8).map(|packet| packet << 20) {

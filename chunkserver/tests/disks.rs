@@ -41,7 +41,7 @@ async fn two_disks_are_one_store() {
     let mut both = options(dirs[0].path());
     both.dirs.push(dirs[1].path().to_owned());
     let (store, _) = Store::open(&both).unwrap();
-    write(&store, new_chunk(1), &content(1, FILE_LEN)).await.unwrap();
+    write(&store, &new_chunk(1), &content(1, FILE_LEN)).await.unwrap();
     let text = |at: usize| std::fs::read_to_string(dirs[at].path().join("disk.id")).unwrap();
     let shared = |text: String| {
         let own = |line: &&str| line.starts_with("disk ") || line.starts_with("crc32");
@@ -60,12 +60,12 @@ async fn two_disks_are_one_store() {
     let (store, _) = Store::open(&both).unwrap();
     assert_eq!((store.load().disks_ok, store.load().disks_failed), (1, 1));
     assert!(matches!(
-        read(&store, new_chunk(1)).await,
+        read(&store, &new_chunk(1)).await,
         Err(DiskError::Failed { .. })
     ));
     // New chunks go to the disk that is left.
-    write(&store, new_chunk(2), &content(2, FILE_LEN)).await.unwrap();
-    put_small(&store, new_chunk(3), &content(3, 3000)).await.unwrap();
+    write(&store, &new_chunk(2), &content(2, FILE_LEN)).await.unwrap();
+    put_small(&store, &new_chunk(3), &content(3, 3000)).await.unwrap();
     assert!(data_file(dirs[1 - holder].path(), 2).exists());
 }
 
@@ -88,13 +88,13 @@ fn put_back(away: &Path, dir: &Path) {
 async fn a_disk_that_is_not_mounted_is_unavailable_and_its_directory_no_new_disk() {
     let (_base, a, b) = two_disks().await;
     let store = Store::open(&on(&[&b])).unwrap().0;
-    write(&store, new_chunk(1), &content(1, FILE_LEN)).await.unwrap();
+    write(&store, &new_chunk(1), &content(1, FILE_LEN)).await.unwrap();
     close(store).await;
     let away = take_away(&b);
     for _ in 0..2 {
         let store = Store::open(&on(&[&a, &b])).unwrap().0;
         assert_eq!(disks(&store), (1, 1));
-        let error = read(&store, new_chunk(1)).await.unwrap_err();
+        let error = read(&store, &new_chunk(1)).await.unwrap_err();
         assert!(
             matches!(error, DiskError::Failed { .. }),
             "unavailable, not absent: {error}"
@@ -105,7 +105,7 @@ async fn a_disk_that_is_not_mounted_is_unavailable_and_its_directory_no_new_disk
             store.drop_replicas(&order).await.is_empty(),
             "nobody knows whether it is there"
         );
-        write(&store, new_chunk(2), &content(2, FILE_LEN)).await.unwrap();
+        write(&store, &new_chunk(2), &content(2, FILE_LEN)).await.unwrap();
         let order = [(chunk(2), new_chunk(2).replica)];
         assert_eq!(store.drop_replicas(&order).await, order);
         assert!(!b.join("disk.id").exists() && !b.join("data").exists());
@@ -114,7 +114,7 @@ async fn a_disk_that_is_not_mounted_is_unavailable_and_its_directory_no_new_disk
     put_back(&away, &b);
     let store = Store::open(&on(&[&a, &b])).unwrap().0;
     assert_eq!(disks(&store), (2, 0));
-    assert_eq!(read(&store, new_chunk(1)).await.unwrap(), content(1, FILE_LEN));
+    assert_eq!(read(&store, &new_chunk(1)).await.unwrap(), content(1, FILE_LEN));
 }
 
 #[gabion_simulated_kernel::test]
@@ -175,13 +175,13 @@ async fn an_empty_disk_that_is_mounted_is_a_new_disk() {
 // ---- disks that come back
 
 /// A chunk that was begun on a disk and left.
-async fn begin(dir: &Path, new: NewChunk) {
+async fn begin(dir: &Path, new: &NewChunk) {
     let store = Store::open(&on(&[dir])).unwrap().0;
     drop(begin_file(&store, new).await);
     close(store).await;
 }
 
-async fn sealed_on(dir: &Path, new: NewChunk, bytes: &bytes::Bytes) {
+async fn sealed_on(dir: &Path, new: &NewChunk, bytes: &bytes::Bytes) {
     let store = Store::open(&on(&[dir])).unwrap().0;
     write(&store, new, bytes).await.unwrap();
     close(store).await;
@@ -193,16 +193,19 @@ async fn of_two_records_the_sealed_one_counts() {
     let (new, bytes) = (new_chunk(1), content(1, FILE_LEN));
     let newer = NewChunk {
         generation: Generation(2),
-        ..new
+        ..new_chunk(1)
     };
-    begin(&a, newer).await;
-    sealed_on(&b, new, &bytes).await;
+    begin(&a, &newer).await;
+    sealed_on(&b, &new, &bytes).await;
     for order in [[&*a, &*b], [&*b, &*a]] {
         let store = Store::open(&on(&order)).unwrap().0;
-        assert_eq!(read(&store, new).await.unwrap(), bytes);
+        assert_eq!(read(&store, &new).await.unwrap(), bytes);
         let verdict = store.verify(new.chunk, new.replica).await.unwrap();
         assert!(matches!(verdict, ReplicaCheck::Good { .. }), "{verdict:?}");
-        assert!(matches!(store.open_write(newer).await, Err(DiskError::Fenced { .. })));
+        assert!(matches!(
+            store.open_write(newer.clone()).await,
+            Err(DiskError::Fenced { .. })
+        ));
         close(store).await;
     }
     let store = Store::open(&on(&[&a, &b])).unwrap().0;
@@ -225,11 +228,11 @@ async fn of_two_open_records_the_higher_generation_fences() {
             ..new_chunk(1)
         },
     );
-    begin(&a, old).await;
-    begin(&b, young).await;
+    begin(&a, &old).await;
+    begin(&b, &young).await;
     for order in [[&*a, &*b], [&*b, &*a]] {
         let store = Store::open(&on(&order)).unwrap().0;
-        let error = store.open_write(old).await.unwrap_err();
+        let error = store.open_write(old.clone()).await.unwrap_err();
         assert!(matches!(error, DiskError::Fenced { .. }), "{error}");
         close(store).await;
     }
@@ -246,17 +249,17 @@ async fn replicas_of_two_numbers_are_two_replicas() {
         },
     );
     let bytes = content(1, FILE_LEN);
-    sealed_on(&a, old, &bytes).await;
-    sealed_on(&b, young, &bytes).await;
+    sealed_on(&a, &old, &bytes).await;
+    sealed_on(&b, &young, &bytes).await;
     let store = Store::open(&on(&[&a, &b])).unwrap().0;
-    for new in [old, young, old] {
+    for new in [&old, &young, &old] {
         assert_eq!(read(&store, new).await.unwrap(), bytes);
     }
     let order = [(old.chunk, old.replica)];
     assert_eq!(store.drop_replicas(&order).await, order);
     assert!(!data_file(&a, 1).exists(), "a confirmed drop has happened");
-    assert!(matches!(read(&store, old).await, Err(DiskError::Missing { .. })));
-    assert_eq!(read(&store, young).await.unwrap(), bytes);
+    assert!(matches!(read(&store, &old).await, Err(DiskError::Missing { .. })));
+    assert_eq!(read(&store, &young).await.unwrap(), bytes);
 }
 
 // ---- drops cut short
@@ -268,7 +271,7 @@ async fn a_drop_cut_short_is_finished_and_no_damage() {
     let (new, file) = (new_chunk(1), data_file(dir.path(), 1));
     let order = [(new.chunk, new.replica)];
     let store = open(dir.path());
-    write(&store, new, &content(1, FILE_LEN)).await.unwrap();
+    write(&store, &new, &content(1, FILE_LEN)).await.unwrap();
     // Something that cannot be unlinked lies in the file's place: that step fails.
     std::fs::remove_file(&file).unwrap();
     std::fs::create_dir(&file).unwrap();
@@ -276,7 +279,7 @@ async fn a_drop_cut_short_is_finished_and_no_damage() {
         store.drop_replicas(&order).await.is_empty(),
         "not done, so not confirmed"
     );
-    assert!(matches!(read(&store, new).await, Err(DiskError::Missing { .. })));
+    assert!(matches!(read(&store, &new).await, Err(DiskError::Missing { .. })));
     close(store).await;
     // The removal had already moved it.
     let file = dir.path().join("data").join(new.chunk.to_string());
@@ -297,7 +300,7 @@ async fn a_drop_cut_short_is_finished_and_no_damage() {
 async fn a_sealed_record_without_its_file_is_damage() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
-    write(&store, new_chunk(1), &content(1, FILE_LEN)).await.unwrap();
+    write(&store, &new_chunk(1), &content(1, FILE_LEN)).await.unwrap();
     close(store).await;
     std::fs::remove_file(data_file(dir.path(), 1)).unwrap();
     let (store, recovered) = Store::open(&options(dir.path())).unwrap();
@@ -321,7 +324,7 @@ async fn a_start_does_not_wait_for_a_disk_that_hangs() {
     assert_eq!(disks(&store), (2, 0));
     let mut on_disks = [Vec::new(), Vec::new()];
     for n in 0.. {
-        write(&store, new_chunk(n), &content(n, FILE_LEN)).await.unwrap();
+        write(&store, &new_chunk(n), &content(n, FILE_LEN)).await.unwrap();
         on_disks[usize::from(data_file(b.path(), n).exists())].push(n);
         if on_disks.iter().all(|chunks| !chunks.is_empty()) {
             break;
@@ -343,14 +346,14 @@ async fn a_start_does_not_wait_for_a_disk_that_hangs() {
     let opening = tokio::task::spawn_blocking(move || Store::open(&to_open).unwrap().0);
     let store = timeout(limit, opening).await.expect("it starts").unwrap();
     assert_eq!(disks(&store), (1, 1));
-    let bytes = read(&store, new_chunk(healthy[0])).await.unwrap();
+    let bytes = read(&store, &new_chunk(healthy[0])).await.unwrap();
     assert_eq!(bytes, content(healthy[0], FILE_LEN));
-    let missed = read(&store, new_chunk(hanging[0])).await.unwrap_err();
+    let missed = read(&store, &new_chunk(hanging[0])).await.unwrap_err();
     assert!(
         matches!(missed, DiskError::Failed { .. }),
         "unavailable, not absent: {missed}"
     );
-    write(&store, new_chunk(1000), &content(1000, FILE_LEN)).await.unwrap();
+    write(&store, &new_chunk(1000), &content(1000, FILE_LEN)).await.unwrap();
     close(store).await;
 
     disk::set_faults(a.path(), Faults::default());
@@ -362,7 +365,7 @@ async fn a_start_does_not_wait_for_a_disk_that_hangs() {
     })
     .await;
     let store = opened.unwrap();
-    let bytes = read(&store, new_chunk(hanging[0])).await.unwrap();
+    let bytes = read(&store, &new_chunk(hanging[0])).await.unwrap();
     assert_eq!(bytes, content(hanging[0], FILE_LEN));
     close(store).await;
 }
@@ -381,7 +384,7 @@ pub(crate) async fn fill_up(mount: &SmallDisk, store: &Store, first: u64) -> Vec
             term: n,
             leader: gabion_protocol::MasterId(1),
         };
-        match put_small(store, new_chunk(n), &content(n, 100_000)).await {
+        match put_small(store, &new_chunk(n), &content(n, 100_000)).await {
             Ok(_) => sealed.push(n),
             // Refused before the index was asked. Orders are not, so they are the first to meet a full index.
             Err(DiskError::NoSpace { .. }) => {
@@ -412,7 +415,7 @@ async fn a_full_index_takes_writes_again_when_there_is_room() {
     let store = open(&mount.0);
     let mut sealed = Vec::new();
     for n in 0..200 {
-        put_small(&store, new_chunk(n), &content(n, 5000)).await.unwrap();
+        put_small(&store, &new_chunk(n), &content(n, 5000)).await.unwrap();
         sealed.push(n);
     }
     for round in 1..3 {
@@ -420,28 +423,30 @@ async fn a_full_index_takes_writes_again_when_there_is_room() {
         until("no room is offered", || store.load().bytes_free == 0).await;
         assert_eq!(disks(&store), (1, 0));
         for _ in 0..3 {
-            let refused = put_small(&store, new_chunk(5000), &content(1, 5000)).await.unwrap_err();
+            let refused = put_small(&store, &new_chunk(5000), &content(1, 5000))
+                .await
+                .unwrap_err();
             assert!(matches!(refused, DiskError::NoSpace { .. }), "{refused}");
-            assert_eq!(read(&store, new_chunk(7)).await.unwrap(), content(7, 5000));
+            assert_eq!(read(&store, &new_chunk(7)).await.unwrap(), content(7, 5000));
         }
         mount.relieve();
         until("room is offered again", || store.load().bytes_free > 0).await;
         let next = 500 + round;
         // Within seconds: RocksDB is opened again once in a while, not again and again.
         let asked = std::time::Instant::now();
-        while let Err(error) = put_small(&store, new_chunk(next), &content(next, 5000)).await {
+        while let Err(error) = put_small(&store, &new_chunk(next), &content(next, 5000)).await {
             assert!(asked.elapsed() < HANG_TIMEOUT, "{error}");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
         sealed.push(next);
         for n in &sealed {
-            assert_eq!(read(&store, new_chunk(*n)).await.unwrap(), content(*n, sizes(*n)));
+            assert_eq!(read(&store, &new_chunk(*n)).await.unwrap(), content(*n, sizes(*n)));
         }
     }
     drop(store);
     let store = open(&mount.0);
     for n in &sealed {
-        assert_eq!(read(&store, new_chunk(*n)).await.unwrap(), content(*n, sizes(*n)));
+        assert_eq!(read(&store, &new_chunk(*n)).await.unwrap(), content(*n, sizes(*n)));
     }
     close(store).await;
 }
@@ -454,9 +459,9 @@ async fn a_start_on_a_full_disk_reads_and_drops() {
         return;
     };
     let store = open(&mount.0);
-    write(&store, new_chunk(1), &content(1, 8 << 20)).await.unwrap();
+    write(&store, &new_chunk(1), &content(1, 8 << 20)).await.unwrap();
     for n in 2..200 {
-        put_small(&store, new_chunk(n), &content(n, 100_000)).await.unwrap();
+        put_small(&store, &new_chunk(n), &content(n, 100_000)).await.unwrap();
     }
     // Not closed in good order: the index has a log to replay, and no room for what comes of it.
     drop(store);
@@ -465,9 +470,9 @@ async fn a_start_on_a_full_disk_reads_and_drops() {
         let store = open(&mount.0);
         assert_eq!((disks(&store), store.load().bytes_free), ((1, 0), 0));
         for n in [2, 199] {
-            assert_eq!(read(&store, new_chunk(n)).await.unwrap(), content(n, 100_000));
+            assert_eq!(read(&store, &new_chunk(n)).await.unwrap(), content(n, 100_000));
         }
-        let refused = put_small(&store, new_chunk(500), &content(1, 5000)).await.unwrap_err();
+        let refused = put_small(&store, &new_chunk(500), &content(1, 5000)).await.unwrap_err();
         assert!(matches!(refused, DiskError::NoSpace { .. }), "{refused}");
         close(store).await;
     }
@@ -478,7 +483,7 @@ async fn a_start_on_a_full_disk_reads_and_drops() {
     assert!(!data_file(&mount.0, 1).exists(), "the order has made room");
     mount.relieve();
     assert_eq!(store.drop_replicas(&order).await, order);
-    put_small(&store, new_chunk(500), &content(1, 5000)).await.unwrap();
+    put_small(&store, &new_chunk(500), &content(1, 5000)).await.unwrap();
     close(store).await;
 }
 
@@ -494,13 +499,13 @@ async fn a_drop_relieves_a_full_index() {
         bytes_max: 40 << 20,
         ..new_chunk(1)
     };
-    write(&store, large, &content(1, 40 << 20)).await.unwrap();
-    put_small(&store, new_chunk(2), &content(2, 5000)).await.unwrap();
+    write(&store, &large, &content(1, 40 << 20)).await.unwrap();
+    put_small(&store, &new_chunk(2), &content(2, 5000)).await.unwrap();
     fill_up(&mount, &store, 10_000).await;
     let order = [(large.chunk, large.replica)];
     assert_eq!(store.drop_replicas(&order).await, order);
     assert!(!data_file(&mount.0, 1).exists());
-    put_small(&store, new_chunk(3), &content(3, 5000)).await.unwrap();
+    put_small(&store, &new_chunk(3), &content(3, 5000)).await.unwrap();
     close(store).await;
 }
 
@@ -531,7 +536,7 @@ async fn small_chunks_can_be_dropped_from_a_disk_that_others_filled() {
     until("there is a reserve", || reserve.exists()).await;
     let mut order = Vec::new();
     for n in 0.. {
-        match put_small(&store, new_chunk(n), &content(n, 100_000)).await {
+        match put_small(&store, &new_chunk(n), &content(n, 100_000)).await {
             Ok(_) => order.push((chunk(n), new_chunk(n).replica)),
             Err(DiskError::NoSpace { .. }) => break,
             Err(error) => panic!("{error}"),
@@ -558,9 +563,9 @@ async fn small_chunks_can_be_dropped_from_a_disk_that_others_filled() {
         }
     }
     until("their room is there again", || store.load().bytes_free > 0).await;
-    put_small(&store, new_chunk(9000), &content(1, 100_000)).await.unwrap();
+    put_small(&store, &new_chunk(9000), &content(1, 100_000)).await.unwrap();
     until("there is a reserve again", || reserve.exists()).await;
-    assert_eq!(read(&store, new_chunk(9000)).await.unwrap(), content(1, 100_000));
+    assert_eq!(read(&store, &new_chunk(9000)).await.unwrap(), content(1, 100_000));
     watching.abort();
     let _ = watching.await;
     close(store).await;

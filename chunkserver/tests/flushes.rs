@@ -34,14 +34,14 @@ async fn each_kind_of_write_keeps_its_number_of_flushes() {
         let store = open(&disk.mount);
         let small = async {
             for number in 0..100 {
-                put_small(&store, new_chunk(number), &content(number, 4096))
+                put_small(&store, &new_chunk(number), &content(number, 4096))
                     .await
                     .unwrap();
             }
         };
         let streams = async |numbers: std::ops::Range<u64>, length| {
             for number in numbers {
-                write(&store, new_chunk(number), &content(number, length))
+                write(&store, &new_chunk(number), &content(number, length))
                     .await
                     .unwrap();
             }
@@ -70,7 +70,7 @@ async fn a_hard_disk_reads_neighbouring_small_chunks_together() {
     };
     let store = open(&disk.mount);
     for number in 0..400 {
-        put_small(&store, new_chunk(number), &content(number, 1000))
+        put_small(&store, &new_chunk(number), &content(number, 1000))
             .await
             .unwrap();
     }
@@ -84,7 +84,7 @@ async fn a_hard_disk_reads_neighbouring_small_chunks_together() {
         let before = disk.reads();
         // This reads every fourth chunk, and swaps each pair of them.
         for number in (0..100).map(|step| 4 * (step ^ 1)) {
-            assert_eq!(read(&store, new_chunk(number)).await.unwrap(), content(number, 1000));
+            assert_eq!(read(&store, &new_chunk(number)).await.unwrap(), content(number, 1000));
         }
         let reads = disk.reads() - before;
         assert!(expected.contains(&reads), "{class:?}: {reads} read requests");

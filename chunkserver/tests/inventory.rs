@@ -21,7 +21,7 @@ async fn digests_of_all_replicas_go_by_in_sixteen_reports_and_a_bucket_is_listed
     let (node, script) = (&cluster.nodes[0], &cluster.master.script);
     let mut digests = Digests::default();
     for number in [1, 2, 5000, 70_000] {
-        put_small(&node.store, new_chunk(number), &content(number, 500))
+        put_small(&node.store, &new_chunk(number), &content(number, 500))
             .await
             .unwrap();
         digests.add(chunk(number), new_chunk(number).replica);
@@ -69,7 +69,7 @@ async fn digests_of_all_replicas_go_by_in_sixteen_reports_and_a_bucket_is_listed
 async fn orders_of_an_overruled_leader_are_refused_and_counted() {
     let cluster = TestCluster::start(1).await;
     let (node, script) = (&cluster.nodes[0], &cluster.master.script);
-    put_small(&node.store, new_chunk(1), &content(1, 500)).await.unwrap();
+    put_small(&node.store, &new_chunk(1), &content(1, 500)).await.unwrap();
     let heartbeats = {
         let mut locked = script.lock();
         locked.epoch = epoch(100);

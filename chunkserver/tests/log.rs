@@ -15,7 +15,7 @@ const LEN: usize = 100_000;
 /// Stores a small chunk as soon as there is room.
 async fn put_with_patience(store: &Store, n: u64) {
     let deadline = tokio::time::Instant::now() + HANG_TIMEOUT;
-    while let Err(error) = put_small(store, new_chunk(n), &content(n, LEN)).await {
+    while let Err(error) = put_small(store, &new_chunk(n), &content(n, LEN)).await {
         assert!(
             matches!(error, DiskError::NoSpace { .. } | DiskError::Full { .. }),
             "{error}"
@@ -33,7 +33,7 @@ async fn drop_all(store: &Store, chunks: impl Iterator<Item = u64>) {
 async fn assert_there(store: &Store, chunks: &[u64]) {
     for n in chunks {
         assert!(
-            read(store, new_chunk(*n)).await.unwrap() == content(*n, LEN),
+            read(store, &new_chunk(*n)).await.unwrap() == content(*n, LEN),
             "chunk {n}"
         );
     }
@@ -112,7 +112,7 @@ async fn a_segment_stays_as_long_as_a_start_needs_it() {
         .unwrap();
         let there: Vec<_> = std::iter::once(0).chain(36..=n).collect();
         assert_there(&after, &there).await;
-        assert!(read(&after, new_chunk(20)).await.is_err(), "it was dropped");
+        assert!(read(&after, &new_chunk(20)).await.is_err(), "it was dropped");
     }
     store.close().await;
 }
@@ -198,7 +198,7 @@ async fn a_log_writes_few_zeros_while_it_is_little_used() {
     let dir = tempfile::tempdir().unwrap();
     disk::mount(dir.path(), 8 << 30);
     let store = open(dir.path());
-    write(&store, new_chunk(1), &content(1, 256 << 10)).await.unwrap();
+    write(&store, &new_chunk(1), &content(1, 256 << 10)).await.unwrap();
     assert!(disk::written_bytes(dir.path()) < 512 << 10);
 }
 
@@ -213,7 +213,7 @@ async fn cleaning_writes_no_more_than_the_users_and_bounds_dead_space() {
         if n == 5 * LIVE {
             before = disk::written_bytes(dir.path());
         }
-        put_small(&store, new_chunk(n), &content(n, LEN)).await.unwrap();
+        put_small(&store, &new_chunk(n), &content(n, LEN)).await.unwrap();
         live.push(n);
         if n >= LIVE {
             let victim = block_crcs(&content(n, 8))[0] as usize % live.len();
@@ -244,7 +244,7 @@ async fn writers_share_the_syncs_of_a_slow_disk_and_a_lone_one_never_waits() {
     let writer = async |writer: u64| {
         for round in 0..ROUNDS {
             let new = new_chunk(writer * 1000 + u64::from(round));
-            put_small(&store, new, &content(1, 4096)).await.unwrap();
+            put_small(&store, &new, &content(1, 4096)).await.unwrap();
             // Writers that return at different times would otherwise miss every second sync.
             tokio::time::sleep(Duration::from_millis(writer % 4)).await;
         }

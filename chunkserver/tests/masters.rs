@@ -144,8 +144,8 @@ async fn a_new_leader_is_obeyed_on_a_full_disk() {
         bytes_max: 40 << 20,
         ..new_chunk(1)
     };
-    write(&node.store, large, &content(1, 40 << 20)).await.unwrap();
-    put_small(&node.store, new_chunk(2), &content(2, 5000)).await.unwrap();
+    write(&node.store, &large, &content(1, 40 << 20)).await.unwrap();
+    put_small(&node.store, &new_chunk(2), &content(2, 5000)).await.unwrap();
     fill_up(&mount, &node.store, 10_000).await;
     let epoch = Epoch {
         term: 1 << 40,
@@ -174,7 +174,7 @@ async fn a_new_leader_is_obeyed_on_a_full_disk() {
     mount.relieve();
     mount.fill(0);
     let node = Node::start(1, mount.0.clone(), &master).await;
-    assert_eq!(read(&node.store, new_chunk(2)).await.unwrap(), content(2, 5000));
+    assert_eq!(read(&node.store, &new_chunk(2)).await.unwrap(), content(2, 5000));
     assert_eq!(node.store.epoch().await.unwrap(), epoch);
     node.stop().await.unwrap();
 }

@@ -7,10 +7,10 @@ use gabion_chunkserver::storage::DiskError;
 
 async fn stopped(dir: &std::path::Path) {
     let store = open(dir);
-    write(&store, new_chunk(1), &content(1, 1_300_000)).await.unwrap();
-    write(&store, new_chunk(2), &content(2, 1_200_000)).await.unwrap();
-    put_small(&store, new_chunk(3), &content(3, 50_000)).await.unwrap();
-    drop(begin_file(&store, new_chunk(4)).await);
+    write(&store, &new_chunk(1), &content(1, 1_300_000)).await.unwrap();
+    write(&store, &new_chunk(2), &content(2, 1_200_000)).await.unwrap();
+    put_small(&store, &new_chunk(3), &content(3, 50_000)).await.unwrap();
+    drop(begin_file(&store, &new_chunk(4)).await);
     assert!(
         matches!(verify(dir), Err(DiskError::Locked { .. })),
         "a running server's directory is not checked"
@@ -84,7 +84,7 @@ async fn a_killed_servers_directory_is_checked_as_it_is() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     for n in 1..9 {
-        put_small(&store, new_chunk(n), &content(n, 50_000)).await.unwrap();
+        put_small(&store, &new_chunk(n), &content(n, 50_000)).await.unwrap();
     }
     let gone = [(chunk(8), new_chunk(8).replica)];
     assert_eq!(store.drop_replicas(&gone).await, gone);

@@ -24,7 +24,7 @@ async fn a_disk_that_hangs_stops_nothing_else() {
     let store = Store::open(&both).unwrap().0;
     let mut on_disks = [Vec::new(), Vec::new()];
     for n in 0.. {
-        write(&store, new_chunk(n), &content(n, FILE_LEN)).await.unwrap();
+        write(&store, &new_chunk(n), &content(n, FILE_LEN)).await.unwrap();
         on_disks[usize::from(data_file(&b.mount, n).exists())].push(n);
         if on_disks.iter().all(|chunks| chunks.len() > 1) {
             break;
@@ -53,10 +53,10 @@ async fn a_disk_that_hangs_stops_nothing_else() {
     assert_eq!(dropped.expect("nobody waits for ever"), [order(healthy[0])]);
     until("the disk is out of service", || disks(&store) == (1, 1)).await;
     assert_eq!(
-        read(&store, new_chunk(healthy[1])).await.unwrap(),
+        read(&store, &new_chunk(healthy[1])).await.unwrap(),
         content(healthy[1], FILE_LEN)
     );
-    write(&store, new_chunk(1000), &content(1000, FILE_LEN)).await.unwrap();
+    write(&store, &new_chunk(1000), &content(1000, FILE_LEN)).await.unwrap();
 
     drop(frozen);
     until("the disk serves again", || disks(&store) == (2, 0)).await;
@@ -64,7 +64,7 @@ async fn a_disk_that_hangs_stops_nothing_else() {
     assert!(again.is_empty() || again == orders[..1], "{again:?}");
     until("the drop has ended", || !data_file(&a.mount, hanging[0]).exists()).await;
     assert_eq!(
-        read(&store, new_chunk(hanging[1])).await.unwrap(),
+        read(&store, &new_chunk(hanging[1])).await.unwrap(),
         content(hanging[1], FILE_LEN)
     );
     watching.abort();

@@ -26,9 +26,9 @@ fn replica(number: u64) -> ReplicaNumber {
 async fn store(cluster: &TestCluster, number: u64) {
     let (node, bytes) = (&cluster.nodes[0], bytes(number));
     if number.is_multiple_of(2) {
-        write(&node.store, new_chunk(number), &bytes).await.unwrap();
+        write(&node.store, &new_chunk(number), &bytes).await.unwrap();
     } else {
-        put_small(&node.store, new_chunk(number), &bytes).await.unwrap();
+        put_small(&node.store, &new_chunk(number), &bytes).await.unwrap();
     }
     agree(cluster, number, crc(&bytes));
 }
@@ -109,7 +109,7 @@ async fn an_asked_pass_finds_every_damaged_replica_and_no_other() {
     for number in 0..12 {
         let sealed = node.store.sealed(chunk(number), replica(number)).await.unwrap();
         assert_eq!(sealed.is_none(), bad.contains(&number), "chunk {number}: {sealed:?}");
-        let error = read(&node.store, new_chunk(number)).await.err();
+        let error = read(&node.store, &new_chunk(number)).await.err();
         assert_eq!(
             error.is_some(),
             [2, 4, 6].contains(&number),
@@ -169,7 +169,7 @@ async fn reported_replicas_are_read_again_and_answered() {
     until("the others are reported", || reported(&cluster) == bad).await;
     let done = script.lock().done.clone();
     assert!(done.iter().all(|done| *done == intact(0, replica(0))), "{done:?}");
-    let good = read(&cluster.nodes[0].store, new_chunk(3)).await.unwrap();
+    let good = read(&cluster.nodes[0].store, &new_chunk(3)).await.unwrap();
     assert_eq!(good, bytes(3), "another replica of the chunk was not touched");
 }
 

@@ -30,7 +30,7 @@ use std::time::Duration;
 use gabion_protocol::limits::{CHAIN_HOPS_MAX, CHUNK_BYTES_MAX, HINT_BYTES_MAX};
 use gabion_protocol::messages::data::WriteSpec;
 use gabion_protocol::token::{Grant, Mode};
-use gabion_protocol::{ErrorCode, ServerId, WireError};
+use gabion_protocol::{ErrorCode, ServerId, StorageClass, WireError};
 use tokio_util::task::TaskTracker;
 
 use crate::counters::RequestCounters;
@@ -38,7 +38,7 @@ use crate::erasure::Stripes;
 use crate::foreground::Foreground;
 use crate::masters::Masters;
 use crate::peers::Peers;
-use crate::storage::{HintedChunk, NewChunk, Store};
+use crate::storage::{NewChunk, Store};
 use crate::throttle::Throttle;
 
 pub(crate) use memory::MemoryShare;
@@ -134,16 +134,17 @@ impl Pipeline {
     }
 }
 
-fn new_chunk(spec: &WriteSpec, grant: &Grant) -> HintedChunk {
-    let new = NewChunk {
+fn new_chunk(spec: &WriteSpec, grant: &Grant) -> NewChunk {
+    NewChunk {
         chunk: spec.chunk,
         generation: spec.generation,
         replica: grant.replica,
         owner: spec.owner,
         file_offset: spec.file_offset,
         bytes_max: spec.bytes_max,
-    };
-    new.with_hint(spec.hint.clone())
+        hint: spec.hint.clone(),
+        class: StorageClass::default(),
+    }
 }
 
 /// Returns the servers of the chain, in order.

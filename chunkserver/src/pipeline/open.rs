@@ -155,7 +155,9 @@ impl Pipeline {
             let class = self.masters.class_for(spec.chunk).await;
             // A disk that hangs must not hold the stream's memory. What the disk does later is undone when the replica is
             // dropped; until then the chunk stays locked.
-            let opening = tokio::time::timeout(STALL, self.store.open_write(new_chunk(spec, &grant).in_class(class)));
+            let mut new = new_chunk(spec, &grant);
+            new.class = class;
+            let opening = tokio::time::timeout(STALL, self.store.open_write(new));
             tokio::select! {
                 opened = opening => {
                     opened.map_or_else(|_| Err(disk_timeout(spec.chunk)), |opened| Ok(opened?))

@@ -44,8 +44,9 @@ pub(super) async fn run(
         owner: order.owner,
         file_offset: order.file_offset,
         bytes_max: length,
+        hint: order.hint.clone(),
+        class: context.class,
     };
-    let new = new.with_hint(order.hint.clone());
     let mut pieces = Pieces {
         context,
         order,

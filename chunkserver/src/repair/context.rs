@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use gabion_protocol::hint::Hint;
 use gabion_protocol::limits::SMALL_CHUNK_BYTES;
 use gabion_protocol::messages::master::{OrderResult, ReplicateOrder};
 use gabion_protocol::{ChunkId, Ino, StorageClass, checksum};
@@ -15,7 +16,7 @@ use crate::erasure::Stripes;
 use crate::masters::Masters;
 use crate::peers::Peers;
 use crate::sources::Failure;
-use crate::storage::{HintedChunk, NewChunk, Packet, Store};
+use crate::storage::{NewChunk, Packet, Store};
 use crate::throttle::{Priority, Throttle};
 
 /// What the creation of replicas needs.
@@ -25,7 +26,7 @@ pub(crate) struct RepairContext {
     pub(super) store: Store,
     masters: Masters,
     /// The class for the replica that this clone works on.
-    class: StorageClass,
+    pub(super) class: StorageClass,
     /// The servers to read from.
     pub(super) peers: Peers,
     /// The stripes to decode.
@@ -80,7 +81,7 @@ impl RepairContext {
     pub(super) async fn create(
         &self,
         priority: Priority,
-        new: HintedChunk,
+        new: NewChunk,
         known: Option<(u64, u32)>,
         source: &mut dyn PacketSource,
     ) -> Result<(u64, u32), Failure> {
@@ -92,7 +93,7 @@ impl RepairContext {
             self.small.put(priority, new, packet).await?;
             return Ok((length, crc));
         }
-        let mut chunk = self.store.open_write(new.in_class(self.class)).await?;
+        let mut chunk = self.store.open_write(new).await?;
         let piece = |offset: u64| offset..length.min(offset + self.throttle.piece_bytes() as u64);
         let mut next = Some(source.packet(piece(0)).await?);
         let (mut written, mut unwritten) = (0, Vec::new());
@@ -154,7 +155,13 @@ impl RepairContext {
 }
 
 /// Returns the replica of `order`, whose chunk was written at `file_offset` of the file `owner`.
-pub(super) fn new_replica(order: &ReplicateOrder, owner: Ino, file_offset: u64) -> NewChunk {
+pub(super) fn new_replica(
+    context: &RepairContext,
+    order: &ReplicateOrder,
+    owner: Ino,
+    file_offset: u64,
+    hint: Hint,
+) -> NewChunk {
     NewChunk {
         chunk: order.chunk,
         generation: order.generation,
@@ -162,6 +169,8 @@ pub(super) fn new_replica(order: &ReplicateOrder, owner: Ino, file_offset: u64) 
         owner,
         file_offset,
         bytes_max: order.length,
+        hint,
+        class: context.class,
     }
 }
 

@@ -68,8 +68,10 @@ async fn create(context: &RepairContext, order: &EncodeOrder, source: &Source) -
         owner,
         file_offset,
         bytes_max: layout.shard_length(index),
+        hint: place.to_hint(),
+        class: context.class,
     };
-    let (new, mut shards) = (new.with_hint(place.to_hint()), Shards { source, layout, index });
+    let mut shards = Shards { source, layout, index };
     if layout.is_parity(index) {
         let mut parity = Parity::new(context, Priority::Encoding, &place, &mut shards);
         return context.create(Priority::Encoding, new, None, &mut parity).await;

@@ -62,7 +62,7 @@ pub(super) async fn run(
             continue;
         };
         let new = match source.describe().await {
-            Ok((owner, file_offset, hint)) => new_replica(order, owner, file_offset).with_hint(hint),
+            Ok((owner, file_offset, hint)) => new_replica(context, order, owner, file_offset, hint),
             Err(failure) => {
                 attempts.failed(source, failure)?;
                 continue;

@@ -32,7 +32,7 @@ pub(super) async fn run(context: &RepairContext, order: &ReplicateOrder) -> Resu
         }
         None => place.written.clone(),
     };
-    let new = new_replica(order, record.owner, record.file_offset).with_hint(hint);
+    let new = new_replica(context, order, record.owner, record.file_offset, hint);
     if index.is_some_and(|index| decoder.layout().is_parity(index)) {
         let mut parity = Parity::new(context, priority, &place, &mut decoder);
         context.create(priority, new, known, &mut parity).await?;

@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::storage::{DiskError, HintedChunk, Packet, Store};
+use crate::storage::{DiskError, NewChunk, Packet, Store};
 use crate::throttle::{Priority, Throttle};
 
 /// Small replicas that wait for a permit.
@@ -23,7 +23,7 @@ pub(super) struct SmallReplicaBatcher {
 
 #[derive(Debug)]
 struct Waiting {
-    new: HintedChunk,
+    new: NewChunk,
     packet: Packet,
     done: oneshot::Sender<Result<(), DiskError>>,
 }
@@ -41,7 +41,7 @@ impl SmallReplicaBatcher {
     ///
     /// # Errors
     /// [`DiskError`] if it cannot be stored.
-    pub(super) async fn put(&self, share: Priority, new: HintedChunk, packet: Packet) -> Result<(), DiskError> {
+    pub(super) async fn put(&self, share: Priority, new: NewChunk, packet: Packet) -> Result<(), DiskError> {
         let (done, mut answer) = oneshot::channel();
         self.waiting.lock().push_back(Waiting { new, packet, done });
         loop {
@@ -102,7 +102,7 @@ mod tests {
         let together = together(dir.path(), &Arc::default());
         for (counter, len) in [(1, 90_000), (2, 30_000), (3, 30_000), (4, 120_000), (5, 1)] {
             let (done, _) = oneshot::channel();
-            let (new, packet) = (new(counter, 1).into(), packet(counter, len));
+            let (new, packet) = (new(counter, 1), packet(counter, len));
             together.waiting.lock().push_back(Waiting { new, packet, done });
         }
         let mut pieces = Vec::new();
@@ -115,7 +115,7 @@ mod tests {
         }
         assert_eq!(pieces, [vec![1, 2], vec![3], vec![4, 5]]);
         let (done, _) = oneshot::channel();
-        let (new, packet) = (new(6, 1).into(), packet(6, 1000));
+        let (new, packet) = (new(6, 1), packet(6, 1000));
         together.waiting.lock().push_back(Waiting { new, packet, done });
         assert_eq!(together.take(10).len(), 1, "what is larger than a piece is one");
     }
@@ -132,7 +132,7 @@ mod tests {
             let together = Arc::clone(&together);
             tokio::spawn(async move {
                 together
-                    .put(Priority::Normal, new(counter, 1).into(), packet(counter, 5000))
+                    .put(Priority::Normal, new(counter, 1), packet(counter, 5000))
                     .await
             })
         });

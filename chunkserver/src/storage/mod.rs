@@ -53,7 +53,7 @@ pub(crate) mod testing;
 
 pub use chunks::open_chunk::OpenChunk;
 pub use chunks::read::{Blocks, Data};
-pub use chunks::write::{HintedChunk, NewChunk, Packet};
+pub use chunks::write::{NewChunk, Packet};
 pub use disks::identity::DiskIdentity;
 pub use disks::space::Space;
 pub(crate) use disks::speed::DiskObserver;

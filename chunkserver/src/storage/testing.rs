@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use gabion_protocol::buffer::Pool;
 use gabion_protocol::checksum::block_crcs;
-use gabion_protocol::{ChunkId, ClusterId, Generation, Ino, ReplicaNumber, Timeline, VolumeId};
+use gabion_protocol::hint::Hint;
+use gabion_protocol::{ChunkId, ClusterId, Generation, Ino, ReplicaNumber, StorageClass, Timeline, VolumeId};
 
 use super::disks::disk::Disk;
 use super::{DISK_TIMEOUT, NewChunk, Packet, Store, StoreOptions};
@@ -40,6 +41,8 @@ pub(crate) fn new(counter: u64, replica: u64) -> NewChunk {
         owner: Ino(5),
         file_offset: 0,
         bytes_max: 8 << 20,
+        hint: Hint::default(),
+        class: StorageClass::default(),
     }
 }
 

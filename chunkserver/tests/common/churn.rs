@@ -55,9 +55,9 @@ impl Churn {
         self.0.borrow_mut().begun += 1;
         let (new, bytes) = (new_chunk(number), bytes(number));
         if bytes.len() <= 128 << 10 {
-            put_small(store, new, &bytes).await?;
+            put_small(store, &new, &bytes).await?;
         } else {
-            write(store, new, &bytes).await?;
+            write(store, &new, &bytes).await?;
         }
         self.0.borrow_mut().stored.insert(number);
         Ok(())
@@ -93,7 +93,7 @@ impl Churn {
         assert_eq!(recovered[0].damaged, []);
         let mut uncertain = Vec::new();
         for number in 0..self.begun() {
-            let is_readable = match read(&store, new_chunk(number)).await {
+            let is_readable = match read(&store, &new_chunk(number)).await {
                 Ok(found) if found == bytes(number) => true,
                 Err(DiskError::Missing { .. } | DiskError::Unsealed { .. }) => false,
                 // A failed write quarantines its file.

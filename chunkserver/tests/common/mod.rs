@@ -17,8 +17,9 @@ use bytes::Bytes;
 use gabion_chunkserver::storage::{DISK_TIMEOUT, Data, DiskError, NewChunk, OpenChunk, Packet, Store, StoreOptions};
 use gabion_protocol::buffer::Pool;
 use gabion_protocol::checksum::block_crcs;
+use gabion_protocol::hint::Hint;
 use gabion_protocol::limits::PACKET_BYTES;
-use gabion_protocol::{ChunkId, ClusterId, Generation, Ino, ReplicaNumber, Timeline, VolumeId};
+use gabion_protocol::{ChunkId, ClusterId, Generation, Ino, ReplicaNumber, StorageClass, Timeline, VolumeId};
 pub(crate) use skip::skip;
 
 pub(crate) const CLUSTER: ClusterId = ClusterId([7; 16]);
@@ -44,6 +45,8 @@ pub(crate) fn new_chunk(counter: u64) -> NewChunk {
         owner: Ino(5),
         file_offset: 0,
         bytes_max: 8 << 20,
+        hint: Hint::default(),
+        class: StorageClass::default(),
     }
 }
 
@@ -89,15 +92,15 @@ pub(crate) fn data_file(dir: &Path, counter: u64) -> PathBuf {
 pub(crate) const FILE_LEN: usize = 1_100_000;
 
 /// Begins a chunk, and writes enough of it that it has a file and an open record.
-pub(crate) async fn begin_file(store: &Store, new: NewChunk) -> OpenChunk {
-    let open = store.open_write(new).await.unwrap();
+pub(crate) async fn begin_file(store: &Store, new: &NewChunk) -> OpenChunk {
+    let open = store.open_write(new.clone()).await.unwrap();
     open.write(0, vec![content(1, PACKET_BYTES)]).await.unwrap();
     open
 }
 
 /// Writes and seals a chunk as a stream.
-pub(crate) async fn write(store: &Store, new: NewChunk, bytes: &Bytes) -> Result<(), DiskError> {
-    let mut open = store.open_write(new).await?;
+pub(crate) async fn write(store: &Store, new: &NewChunk, bytes: &Bytes) -> Result<(), DiskError> {
+    let mut open = store.open_write(new.clone()).await?;
     let mut at = 0;
     while at < bytes.len() {
         let part = bytes.slice(at..bytes.len().min(at + PACKET_BYTES));
@@ -111,7 +114,7 @@ pub(crate) async fn write(store: &Store, new: NewChunk, bytes: &Bytes) -> Result
 }
 
 /// Reads a whole chunk and checks it as a client does: block by block, then the whole against the masters' CRC.
-pub(crate) async fn read(store: &Store, new: NewChunk) -> Result<Vec<u8>, DiskError> {
+pub(crate) async fn read(store: &Store, new: &NewChunk) -> Result<Vec<u8>, DiskError> {
     let mut all = Vec::new();
     loop {
         let blocks = store
@@ -137,9 +140,9 @@ pub(crate) async fn read(store: &Store, new: NewChunk) -> Result<Vec<u8>, DiskEr
     }
 }
 
-pub(crate) async fn put_small(store: &Store, new: NewChunk, bytes: &Bytes) -> Result<(u64, u32), DiskError> {
+pub(crate) async fn put_small(store: &Store, new: &NewChunk, bytes: &Bytes) -> Result<(u64, u32), DiskError> {
     let packet = Packet::verify(new.chunk, 0, block_crcs(bytes), bytes.clone())?;
-    store.put_small(new, packet).await
+    store.put_small(new.clone(), packet).await
 }
 
 /// What a server killed in a moment about now would leave of the disk in `dir`, as a disk of its own.

@@ -917,8 +917,7 @@ fn data_answer(
         data::Request::Probe => Some((Ok(data::Response::Alive), Bytes::new())),
         data::Request::OpenWrite(_) | data::Request::Hints(_) => panic!("a client does not send this"),
         data::Request::Retired5(never) => match never {},
-        data::Request::DescribeReplica { .. }
-        | data::Request::ReadForClient { .. } => {
+        data::Request::DescribeReplica { .. } | data::Request::ReadForClient { .. } => {
             panic!("a client copies nothing in the background")
         }
         data::Request::ListReplicas { .. } => panic!("no test salvages files"),

@@ -88,7 +88,7 @@ pub enum Request {
     /// Asks whether the server is alive; answered with [`Response::Alive`]. A writer probes a hop that makes no
     /// progress. The server ignores any payload, so a sender can use one to measure the path.
     Probe,
-    /// Not in use.
+    #[doc(hidden)]
     Retired5(Retired),
     /// As [`Self::PutSmall`], for a record that is appended to a file. Records that arrive at one time for the same
     /// file and the same servers share the chunk of one of them, and go to the masters in one batch; answered with
@@ -200,7 +200,7 @@ pub enum Response {
     Verified(ReplicaCheck),
     /// The server is alive.
     Alive,
-    /// Not in use.
+    #[doc(hidden)]
     Retired5(Retired),
     /// The record is on disk on every hop of the chain, and the masters have appended it to its file.
     Appended {

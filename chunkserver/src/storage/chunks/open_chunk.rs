@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 
 use super::file::ChunkFile;
 use super::lock::ChunkLock;
-use super::write::{HintedChunk, NewChunk, Packet};
+use super::write::{NewChunk, Packet};
 use super::write_small::{Prepared, commit};
 use crate::storage::disks::class::Promise;
 use crate::storage::disks::disk::Disk;
@@ -41,7 +41,7 @@ pub struct OpenChunk {
     /// Creates the file when it is first awaited.
     file: Shared<BoxFuture<'static, Result<Arc<ChunkFile>, DiskError>>>,
     claim: Arc<ChunkLock>,
-    new: HintedChunk,
+    new: NewChunk,
     crcs: Vec<u32>,
     running: RunningCrc,
 }
@@ -52,12 +52,12 @@ impl Store {
     /// # Errors
     /// [`DiskError::Fenced`] if what is stored forbids it; [`DiskError::InUse`] if another operation has locked the chunk;
     /// [`DiskError::NoSpace`] if the reserve would be touched; any error of the disk.
-    pub async fn open_write(&self, new: impl Into<HintedChunk>) -> Result<OpenChunk, DiskError> {
-        let (store, new) = (self.clone(), new.into());
+    pub async fn open_write(&self, new: NewChunk) -> Result<OpenChunk, DiskError> {
+        let store = self.clone();
         self.run_detached(async move { store.open_claimed(new).await }).await
     }
 
-    async fn open_claimed(self, new: HintedChunk) -> Result<OpenChunk, DiskError> {
+    async fn open_claimed(self, new: NewChunk) -> Result<OpenChunk, DiskError> {
         let claim = self.claim_to_write(new.chunk, new.replica)?;
         let found = self.find_to_write(new.chunk).await?;
         if let Some(found) = &found {
@@ -248,11 +248,11 @@ fn total_length(parts: &[Bytes]) -> u64 {
 /// Creates the file of a chunk, and makes its open record durable. `is_new` says that the chunk has no record yet.
 async fn create_file(
     disk: Arc<Disk>,
-    new: HintedChunk,
+    new: NewChunk,
     claim: Arc<ChunkLock>,
     is_new: bool,
 ) -> Result<Arc<ChunkFile>, DiskError> {
-    let NewChunk { chunk, bytes_max, .. } = *new;
+    let NewChunk { chunk, bytes_max, .. } = new;
     let create = disk.write(Some(&claim), move |disk| disk.create_file(chunk, bytes_max));
     let record = new.record(State::Open, Place::File, Vec::new(), 0, 0);
     let (file, committed) = tokio::join!(create, disk.commit(vec![put(chunk, record)]));
@@ -265,8 +265,8 @@ async fn create_file(
 
 /// Quarantines an open chunk after a failed write or sync. The caller holds the chunk's lock. If the record cannot be written
 /// either, the open record stays, and no reader uses it.
-async fn poison(disk: &Disk, new: &HintedChunk, what: &str) {
-    let NewChunk { chunk, replica, .. } = **new;
+async fn poison(disk: &Disk, new: &NewChunk, what: &str) {
+    let NewChunk { chunk, replica, .. } = *new;
     tracing::error!(%chunk, %replica, what, "cannot write or sync chunk file; quarantining it");
     let record = new.record(State::SetAside, Place::File, Vec::new(), 0, 0);
     if let Err(error) = disk.commit(vec![put(chunk, record)]).await {

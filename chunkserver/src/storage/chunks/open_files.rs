@@ -50,9 +50,9 @@ mod tests {
         let store = open(&[dir.path()]);
         let disk = &store.disks()[0];
         let (sealed, left) = (new(1, 1), new(2, 2));
-        let paths = [sealed, left].map(|new| chunk_path(dir.path(), new.chunk));
+        let paths = [&sealed, &left].map(|new| chunk_path(dir.path(), new.chunk));
 
-        write(&store, sealed, &packet(1, 1_300_000)).await;
+        write(&store, sealed.clone(), &packet(1, 1_300_000)).await;
         assert!(!is_open(&paths[0]), "the thread that synced it has closed it");
 
         abandon(&store, left).await;

@@ -10,8 +10,8 @@ use gabion_protocol::{ChunkId, Generation, Ino, ReplicaNumber, StorageClass};
 use crate::storage::error::DiskError;
 use crate::storage::index::record::{Place, Record, State};
 
-/// The identity and size limit of a replica that is to be written.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// A replica that is to be written.
+#[derive(Debug, Clone)]
 pub struct NewChunk {
     /// The chunk.
     pub chunk: ChunkId,
@@ -25,37 +25,13 @@ pub struct NewChunk {
     pub file_offset: u64,
     /// Most bytes it may take.
     pub bytes_max: u64,
-}
-
-/// A new replica with the hint that is stored beside it for salvage.
-#[derive(Debug, Clone)]
-pub struct HintedChunk {
-    new: NewChunk,
-    hint: Hint,
+    /// What is stored beside it for salvage.
+    pub hint: Hint,
     /// The class that its file wants.
-    pub(super) class: StorageClass,
+    pub class: StorageClass,
 }
 
-impl From<NewChunk> for HintedChunk {
-    fn from(new: NewChunk) -> Self {
-        new.with_hint(Hint::default())
-    }
-}
-
-impl std::ops::Deref for HintedChunk {
-    type Target = NewChunk;
-
-    fn deref(&self) -> &NewChunk {
-        &self.new
-    }
-}
-
-impl HintedChunk {
-    /// Returns this replica for a file that wants `class`.
-    pub(crate) fn in_class(self, class: StorageClass) -> Self {
-        Self { class, ..self }
-    }
-
+impl NewChunk {
     pub(in crate::storage) fn record(
         &self,
         state: State,
@@ -76,18 +52,6 @@ impl HintedChunk {
             crcs,
             hint: self.hint.clone(),
         })
-    }
-}
-
-impl NewChunk {
-    /// Returns this replica with `hint`.
-    #[must_use]
-    pub fn with_hint(self, hint: Hint) -> HintedChunk {
-        HintedChunk {
-            new: self,
-            hint,
-            class: StorageClass::default(),
-        }
     }
 
     /// Checks that the record `stored` allows this replica to be written from scratch.

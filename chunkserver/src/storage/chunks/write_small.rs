@@ -10,7 +10,7 @@ use gabion_protocol::{ChunkId, checksum};
 use tokio::time::timeout;
 
 use super::lock::ChunkLock;
-use super::write::{HintedChunk, Packet};
+use super::write::{NewChunk, Packet};
 use crate::storage::disks::disk::Disk;
 use crate::storage::error::DiskError;
 use crate::storage::index::change::Change;
@@ -34,19 +34,16 @@ impl Store {
     ///
     /// # Errors
     /// As [`Self::open_write`], and [`DiskError::Mismatch`] if `packet` is too long for a small chunk.
-    pub async fn put_small(&self, new: impl Into<HintedChunk>, packet: Packet) -> Result<Sealed, DiskError> {
+    pub async fn put_small(&self, new: NewChunk, packet: Packet) -> Result<Sealed, DiskError> {
         self.put_each_small(vec![(new, packet)]).await.swap_remove(0)
     }
 
     /// Writes several chunks as [`Self::put_small`] does, and returns the result of each. A chunk that is refused fails alone,
     /// and a disk fails only its own chunks.
-    pub async fn put_each_small(
-        &self,
-        chunks: Vec<(impl Into<HintedChunk>, Packet)>,
-    ) -> Vec<Result<Sealed, DiskError>> {
+    pub async fn put_each_small(&self, chunks: Vec<(NewChunk, Packet)>) -> Vec<Result<Sealed, DiskError>> {
         let preparing = chunks
             .into_iter()
-            .map(|(new, packet)| timeout(self.0.patience, self.prepare(new.into(), packet)));
+            .map(|(new, packet)| timeout(self.0.patience, self.prepare(new, packet)));
         let (mut results, mut missing) = (Vec::new(), Vec::new());
         for (position, prepared) in join_all(preparing).await.into_iter().enumerate() {
             results.push(prepared.unwrap_or(Err(DiskError::Timeout)).map(|(sealed, chunk)| {
@@ -69,7 +66,7 @@ impl Store {
     }
 
     /// Checks that a chunk may be written, and changes nothing. Returns its seal, and what is to be written unless it is there.
-    async fn prepare(&self, new: HintedChunk, packet: Packet) -> Result<(Sealed, Option<Prepared>), DiskError> {
+    async fn prepare(&self, new: NewChunk, packet: Packet) -> Result<(Sealed, Option<Prepared>), DiskError> {
         let (chunk, length) = (new.chunk, packet.bytes().len() as u64);
         if packet.offset != 0 || length > SMALL_CHUNK_BYTES || length > new.bytes_max {
             let what = format!("{length} bytes is too large for a small chunk");
