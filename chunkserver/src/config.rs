@@ -160,7 +160,7 @@ impl Config {
     /// # Errors
     /// [`SettingsError::Check`] for the first setting that cannot be.
     pub fn check(&self) -> Result<(), SettingsError> {
-        if self.name.is_empty() || self.name.len() > 64 || !self.name.bytes().all(is_name_byte) {
+        if !gabion_protocol::keys::is_key_name(&self.name) {
             return wrong(
                 "name",
                 "must consist of 1 to 64 letters, digits, dots, dashes or underscores",
@@ -298,10 +298,6 @@ impl Config {
 fn wrong(key: &'static str, why: impl Into<String>) -> Result<(), SettingsError> {
     let why = why.into();
     Err(SettingsError::Check { key, why })
-}
-
-fn is_name_byte(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_')
 }
 
 fn port_of(address: &str) -> Option<u16> {

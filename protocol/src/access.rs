@@ -12,6 +12,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::SNAPSHOT_DIRECTORY;
+use crate::path::holds;
 use crate::path::{FsPath, PathError};
 
 /// The extended attribute in which the S3 gateway stores an access key with its secret. The masters return it only to
@@ -195,12 +196,6 @@ impl Rights {
         let below = self.grants.iter().filter(|grant| ancestor.holds(&grant.path));
         below.filter_map(|grant| grant.path.names().nth(depth)).collect()
     }
-}
-
-/// Does what [`FsPath::holds`] does, for the text of two paths.
-fn holds(above: &str, below: &str) -> bool {
-    let rest = below.strip_prefix(above);
-    above == "/" || rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 #[cfg(test)]

@@ -20,18 +20,10 @@ use crate::ids::{ClusterId, Incarnation};
 use crate::keys::{Identity, Key, MAC_BYTES, Purpose, Role, Ticket, sha256};
 use crate::messages::encode;
 
-/// The versions of the protocol. A server speaks its own version and the one before.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[repr(u16)]
-pub enum Version {
-    /// The first: hello with mutual proof, commands with sessions, write streams, block reads.
-    V1 = 1,
-}
-
 /// The oldest version that this program speaks.
-pub const VERSION_MIN: u16 = Version::V1 as u16;
+pub const VERSION_MIN: u16 = 1;
 /// The newest version that this program speaks.
-pub const VERSION_MAX: u16 = Version::V1 as u16;
+pub const VERSION_MAX: u16 = 1;
 
 /// The feature level of the previous release, which is the lowest that this program works with.
 pub const LEVEL_MIN: u32 = 5;

@@ -121,11 +121,7 @@ impl FsPath {
     /// Returns whether `other` is this path or lies below it.
     #[must_use]
     pub fn holds(&self, other: &Self) -> bool {
-        self.is_root()
-            || other
-                .0
-                .strip_prefix(&self.0)
-                .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        holds(&self.0, &other.0)
     }
 
     /// Returns whether this is the root directory.
@@ -184,6 +180,12 @@ impl From<FsPath> for String {
     fn from(path: FsPath) -> Self {
         path.0
     }
+}
+
+/// Does what [`FsPath::holds`] does, for the text of two paths.
+pub(crate) fn holds(above: &str, below: &str) -> bool {
+    let rest = below.strip_prefix(above);
+    above == "/" || rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 #[cfg(test)]

@@ -64,11 +64,7 @@ impl RepairOrder {
     pub(super) fn length(&self) -> u64 {
         match self {
             Self::Replicate(order) => order.length,
-            Self::Compact(order) => order
-                .pieces
-                .iter()
-                .map(|piece| piece.length)
-                .fold(0, u64::saturating_add),
+            Self::Compact(order) => compacted_length(order),
             Self::Encode(order) => order.layout.shard_bytes(),
             Self::Check(_) => 0,
         }
@@ -111,10 +107,8 @@ impl RepairOrder {
 
     fn weight(&self) -> usize {
         let length = match self {
-            Self::Replicate(order) => order.length,
-            Self::Compact(order) => compacted_length(order),
-            Self::Encode(order) => order.layout.shard_bytes(),
             Self::Check(stripe) => stripe.layout.length(),
+            _ => self.length(),
         };
         if length <= SMALL_CHUNK_BYTES { 1 } else { LARGE_WEIGHT }
     }

@@ -126,15 +126,15 @@ pub fn dial<'a>(address: &'a str, dialer: &'a Dialer, deadline: Duration) -> Dia
     Box::pin(dial_within(address, dialer, deadline, Mode::Direct, None))
 }
 
-/// Does what [`dial`] does, and tells `observer` how the TCP connection progresses. If the peer is [`FAR`] away, this
-/// returns as soon as [`dial_early`] would.
+/// Does what [`dial`] does in another `mode`, and tells `observer` how the TCP connection progresses.
 pub(crate) fn dial_observed<'a>(
     address: &'a str,
     dialer: &'a Dialer,
     deadline: Duration,
+    mode: Mode,
     observer: Observer,
 ) -> Dialing<'a> {
-    Box::pin(dial_within(address, dialer, deadline, Mode::EarlyIfFar, Some(observer)))
+    Box::pin(dial_within(address, dialer, deadline, mode, Some(observer)))
 }
 
 /// Does what [`dial`] does, but never avoids large packets. Use it to test whether a path carries them.
@@ -143,16 +143,6 @@ pub(crate) fn dial_observed<'a>(
 /// As [`dial`].
 pub fn dial_full_size<'a>(address: &'a str, dialer: &'a Dialer, deadline: Duration) -> Dialing<'a> {
     Box::pin(dial_within(address, dialer, deadline, Mode::FullSize, None))
-}
-
-/// Combines [`dial_full_size`] and [`dial_observed`].
-pub(crate) fn dial_full_size_observed<'a>(
-    address: &'a str,
-    dialer: &'a Dialer,
-    deadline: Duration,
-    observer: Observer,
-) -> Dialing<'a> {
-    Box::pin(dial_within(address, dialer, deadline, Mode::FullSize, Some(observer)))
 }
 
 /// Does what [`dial`] does, but returns one round trip sooner, so that the first request travels with this side's proof. The
@@ -173,10 +163,11 @@ pub fn dial_relayed<'a>(follower: &'a str, dialer: &'a Dialer, deadline: Duratio
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Mode {
+pub(crate) enum Mode {
     Direct,
     FullSize,
     Early,
+    /// Like `Early` if the peer is [`FAR`] away, and like `Direct` otherwise.
     EarlyIfFar,
     Relayed,
 }

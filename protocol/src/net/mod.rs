@@ -38,7 +38,7 @@ pub use handshake::{
     Accepted, Acceptor, Admit, Check, Dialer, Dialing, HANDSHAKE_MAX, accept, dial, dial_early, dial_full_size,
     dial_relayed,
 };
-pub(crate) use handshake::{dial_full_size_observed, dial_observed};
+pub(crate) use handshake::{Mode, dial_observed};
 pub use lanes::{LANES_MAX, Lanes};
 pub use listener::{Accepting, lengthen_queue, next_socket};
 pub use liveness::{Gauge, PathStats, names_loopback};

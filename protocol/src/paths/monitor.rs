@@ -20,9 +20,7 @@ use crate::frame::Kind;
 use crate::ids::ServerId;
 use crate::messages::data::Request;
 use crate::messages::master::ServerAccess;
-use crate::net::{
-    Connection, Dialer, Gauge, Observer, PathStats, Progress, dial_full_size_observed, dial_observed, names_loopback,
-};
+use crate::net::{Connection, Dialer, Gauge, Mode, Observer, PathStats, Progress, dial_observed, names_loopback};
 use crate::process::monotonic;
 
 /// Time between two rounds.
@@ -96,7 +94,7 @@ impl PathMonitor {
         observer: Observer,
     ) -> Result<Connection, WireError> {
         let observer = self.observer(to.clone(), address, observer);
-        let dialed = dial_observed(address, dialer, deadline, observer).await;
+        let dialed = dial_observed(address, dialer, deadline, Mode::EarlyIfFar, observer).await;
         dialed.inspect(|connection| self.watch(to, connection))
     }
 
@@ -262,7 +260,8 @@ impl PathMonitor {
         let attempt = || {
             let has_failed = Arc::clone(&has_failed);
             let observer = move |progress| has_failed.store(progress == Progress::Failed, Ordering::Relaxed);
-            let dialing = dial_full_size_observed(&access.address, &dialer, TEST_TIMEOUT, Arc::new(observer));
+            let observer = Arc::new(observer);
+            let dialing = dial_observed(&access.address, &dialer, TEST_TIMEOUT, Mode::FullSize, observer);
             async move { send_burst(dialing.await?, Kind::DataRequest, &Request::Probe, bytes).await }
         };
         let mut result = attempt().await;
