@@ -49,7 +49,7 @@ impl Link {
             return Self::new(socket, address, None);
         }
         let session = Session::connect(&mut socket).await.map_err(|error| {
-            let why = format!("TLS failed: {error}; the server may be stopping, or run a release without TLS");
+            let why = format!("TLS failed: {error}; the server may be stopping, or run a release older than 0.2.0");
             broken(address, &why)
         })?;
         Self::new(socket, address, Some(session))

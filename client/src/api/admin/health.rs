@@ -18,7 +18,7 @@ impl Operator {
     /// answers knows itself; use [`Client::connect_lazily`](crate::Client::connect_lazily) to get that far.
     ///
     /// # Errors
-    /// [`ErrorCode::WrongRole`] without the key of an operator, and [`ErrorCode::Unreachable`] if no master answers.
+    /// `ErrorCode::WrongRole` without the key of an operator, and `ErrorCode::Unreachable` if no master answers.
     pub async fn overview(&self) -> Result<Overview, Error> {
         let overview = self.best_overview().await?;
         // Without a leader no session is opened, from which a client otherwise learns the masters.
@@ -55,7 +55,7 @@ impl Operator {
     /// newest events.
     ///
     /// # Errors
-    /// [`ErrorCode::WrongRole`] without the key of an operator, and any error of reaching the masters ([`Error`]).
+    /// `ErrorCode::WrongRole` without the key of an operator, and any error of reaching the masters ([`Error`]).
     pub async fn events(&self, from: EventsFrom) -> Result<EventPage, Error> {
         let request = |freshness: Freshness| Call::Admin(Admin::Events { from, freshness });
         let answer = self.state.masters.ask_leader_or_any(request, LEADER_MAX).await;
@@ -66,7 +66,7 @@ impl Operator {
     /// meanwhile.
     ///
     /// # Errors
-    /// [`ErrorCode::NotFound`] if the cluster has no such finding; [`ErrorCode::LimitExceeded`] for more than 30 days; and
+    /// `ErrorCode::NotFound` if the cluster has no such finding; `ErrorCode::LimitExceeded` for more than 30 days; and
     /// as [`Self::events`].
     pub async fn mute(&self, code: &str, span: Duration) -> Result<(), Error> {
         let request = Admin::Mute {

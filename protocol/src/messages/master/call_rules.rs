@@ -80,12 +80,9 @@ impl Call {
     pub fn rules(&self) -> CallRules {
         let files = CallRules::new(Purpose::Files);
         match self {
-            // A follower redirects the opening of a session, so that the client knows the leader before its first command.
-            Self::OpenSession | Self::Command(_) | Self::Commands(_) => files.repeatable(),
             Self::Query { freshness, .. } => files.repeatable().with_freshness(*freshness),
             Self::Access { .. } => CallRules::new(Purpose::Access).repeatable().any_master(),
             Self::Admin(admin) => admin_rules(admin),
-            Self::Chunkserver(_) => CallRules::new(Purpose::Chunkserver),
             Self::Locks(LockRequest::Listen { waits: true, .. } | LockRequest::Probe(LockProbe { waits: true, .. })) => {
                 files.repeatable().waits_ms(LOCK_POLL_MS)
             }
@@ -99,8 +96,10 @@ impl Call {
             .repeatable(),
             Self::Leases(LeaseRequest::Renew { waits: true, .. }) => files.repeatable().waits_ms(LEASE_POLL_MS),
             Self::Poll(poll) => files.repeatable().waits_ms(poll.wait_ms.min(NOTICE_POLL_MS)),
-            Self::Locks(_) | Self::Leases(_) | Self::Storage(StorageCall::Space) | Self::SignIn(_) | Self::Capacity(_) => files.repeatable(),
-            Self::Storage(_) => CallRules::new(Purpose::Chunkserver),
+            // A follower redirects the opening of a session, so that the client knows the leader before its first command.
+            Self::OpenSession | Self::Command(_) | Self::Commands(_) | Self::Locks(_) | Self::Leases(_)
+            | Self::Storage(StorageCall::Space) | Self::SignIn(_) | Self::Capacity(_) => files.repeatable(),
+            Self::Chunkserver(_) | Self::Storage(_) => CallRules::new(Purpose::Chunkserver),
             Self::Clock { .. } | Self::ReportPaths(_) => CallRules::new(Purpose::Access).repeatable(),
             Self::ReportFailure(_) => files,
         }

@@ -97,6 +97,7 @@ pub struct Envelope<C = Call> {
 
 impl<C: Borrow<Call>> Envelope<C> {
     /// Returns a request without optional fields. Its reply has none either, so it arrives as a plain answer.
+    #[must_use]
     pub fn new(call: C) -> Self {
         let fields = RequestFields::default();
         Self { call, fields }
