@@ -23,40 +23,27 @@ pub(crate) async fn on_disk_thread<T: Send + 'static>(
 }
 
 /// Returns the CRC-32 of the `length` bytes at `offset` of a local file, or `None` if the file ends before. It is
-/// comparable with the CRCs that the masters keep of files and chunks. `progress` is called with the number of bytes
-/// read since its last call.
+/// comparable with the CRCs that the masters keep of files and chunks.
 ///
 /// # Errors
 /// The error of the system if the file cannot be read.
-pub(crate) async fn local_crc(
-    file: Arc<File>,
-    offset: u64,
-    length: u64,
-    progress: impl Fn(u64) + Send + 'static,
-) -> io::Result<Option<u32>> {
-    let reading = tokio::task::spawn_blocking(move || read_crc(&file, offset, length, &progress));
-    reading.await.map_err(io::Error::other)?
+pub(crate) async fn local_crc(file: Arc<File>, offset: u64, length: u64) -> io::Result<Option<u32>> {
+    let reading = tokio::task::spawn_blocking(move || read_crc(&file, offset, length));
+    match reading.await.map_err(io::Error::other)? {
+        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
+        crc => crc.map(Some),
+    }
 }
 
-fn read_crc(file: &File, mut offset: u64, mut length: u64, progress: &dyn Fn(u64)) -> io::Result<Option<u32>> {
-    let mut hasher = crc32fast::Hasher::new();
-    let most = usize::try_from(length).map_or(PACKET_BYTES, |length| length.min(PACKET_BYTES));
-    let mut buffer = vec![0; most];
-    while length > 0 {
-        let want = usize::try_from(length).map_or(most, |left| left.min(most));
-        match file.read_at(&mut buffer[..want], offset) {
-            Ok(0) => return Ok(None),
-            Ok(read) => {
-                hasher.update(&buffer[..read]);
-                offset += read as u64;
-                length -= read as u64;
-                progress(read as u64);
-            }
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
-        }
+fn read_crc(file: &File, offset: u64, length: u64) -> io::Result<u32> {
+    let packet_len = |done: u64| usize::try_from(length - done).map_or(PACKET_BYTES, |left| left.min(PACKET_BYTES));
+    let (mut hasher, mut buffer) = (crc32fast::Hasher::new(), vec![0; packet_len(0)]);
+    for done in (0..length).step_by(PACKET_BYTES) {
+        let packet = &mut buffer[..packet_len(done)];
+        file.read_exact_at(packet, offset + done)?;
+        hasher.update(packet);
     }
-    Ok(Some(hasher.finalize()))
+    Ok(hasher.finalize())
 }
 
 #[cfg(test)]
@@ -75,9 +62,9 @@ mod tests {
         let length = bytes.len() as u64;
         for (from, len) in [(0, length), (5, length - 5), (7, 9), (3, 0)] {
             let expected = crc(&bytes[from as usize..(from + len) as usize]);
-            let found = local_crc(Arc::clone(&file), from, len, |_| {}).await.unwrap();
+            let found = local_crc(Arc::clone(&file), from, len).await.unwrap();
             assert_eq!(found, Some(expected));
         }
-        assert_eq!(local_crc(file, 1, length, |_| {}).await.unwrap(), None);
+        assert_eq!(local_crc(file, 1, length).await.unwrap(), None);
     }
 }

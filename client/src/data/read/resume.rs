@@ -183,9 +183,7 @@ impl FileReader {
                 break;
             }
             let file = Arc::clone(&partial.file);
-            let found = local_crc(file, extent.offset, extent.length, |_| {})
-                .await
-                .map_err(cannot)?;
+            let found = local_crc(file, extent.offset, extent.length).await.map_err(cannot)?;
             if found != Some(extent.chunk_crc) {
                 break;
             }

@@ -24,6 +24,8 @@ const POOL_BYTES: usize = 64 << 20;
 /// Packets that wait between the task that cuts them and the one that sends them.
 pub(super) const QUEUE_PACKETS: usize = 4;
 
+const CANNOT_READ: &str = "cannot read the local file";
+
 /// Returns a packet buffer of `len` bytes.
 pub(super) fn buffer(len: usize) -> Buffer {
     static POOL: OnceLock<Pool> = OnceLock::new();
@@ -54,20 +56,14 @@ impl Packet {
         (length, combine_blocks(&self.crcs, length))
     }
 
-    /// Reads the `len` bytes at `offset` of a file, or fewer if the file ends before.
-    pub(super) fn read(file: &File, offset: u64, len: usize) -> std::io::Result<Self> {
+    /// Reads the `len` bytes at `offset` of a file.
+    fn read(file: &File, offset: u64, len: usize) -> Result<Self, Error> {
         let mut buffer = buffer(len);
-        let memory = buffer.as_mut();
-        let mut filled = 0;
-        while filled < len {
-            match file.read_at(&mut memory[filled..], offset + filled as u64) {
-                Ok(0) => break,
-                Ok(read) => filled += read,
-                Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(error),
-            }
+        match file.read_exact_at(buffer.as_mut(), offset) {
+            Ok(()) => Ok(Self::new(buffer.freeze())),
+            Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => Err(became_shorter()),
+            Err(error) => Err(Error::local(CANNOT_READ, &error)),
         }
-        Ok(Self::new(buffer.freeze().slice(..filled)))
     }
 }
 
@@ -223,19 +219,12 @@ impl Feed {
 
 /// Reads a packet of exactly `len` bytes on a thread that may block.
 pub(super) async fn read_packet(file: Arc<File>, offset: u64, len: usize) -> Result<Packet, Error> {
-    let what = "cannot read the local file";
-    let packet = tokio::task::spawn_blocking(move || Packet::read(&file, offset, len))
-        .await
-        .map_err(|_| Error::interrupted(what))?
-        .map_err(|error| Error::local(what, &error))?;
-    if packet.bytes.len() < len {
-        return Err(became_shorter());
-    }
-    Ok(packet)
+    let reading = tokio::task::spawn_blocking(move || Packet::read(&file, offset, len));
+    reading.await.map_err(|_| Error::interrupted(CANNOT_READ))?
 }
 
 /// Returns the error for a local file that has become shorter since the upload began.
-pub(super) fn became_shorter() -> Error {
+fn became_shorter() -> Error {
     gabion_protocol::WireError::new(
         gabion_protocol::ErrorCode::Conflict,
         "the local file was truncated during the upload",
@@ -285,7 +274,7 @@ pub(super) fn read_packets(
     chunk_bytes: u64,
     packets: &mpsc::Sender<Cut>,
 ) -> Result<(), Error> {
-    let cannot_read = |error| Error::local("cannot read the local file", &error);
+    let cannot_read = |error| Error::local(CANNOT_READ, &error);
     let mut offset = range.start;
     // An upload is resumed where its last chunk ended, which need not be full.
     let mut chunk = offset;
@@ -308,10 +297,7 @@ pub(super) fn read_packets(
         let end = hole.as_ref().map_or(range.end, |hole| hole.start);
         let left = usize::try_from(end - offset).unwrap_or(usize::MAX);
         let len = packet_len(chunk_bytes, (offset - chunk) % chunk_bytes).min(left);
-        let packet = Packet::read(file, offset, len).map_err(cannot_read)?;
-        if packet.bytes.len() < len {
-            return Err(became_shorter());
-        }
+        let packet = Packet::read(file, offset, len)?;
         offset += len as u64;
         if packets.blocking_send(Cut::Packet(packet)).is_err() {
             return Ok(());

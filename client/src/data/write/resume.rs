@@ -118,7 +118,7 @@ async fn has_crc(file: &Arc<File>, length: u64, recorded: RunningCrc) -> Result<
     if recorded.len() > length {
         return Ok(false);
     }
-    let found = local_crc(Arc::clone(file), 0, recorded.len(), |_| {}).await;
+    let found = local_crc(Arc::clone(file), 0, recorded.len()).await;
     let found = found.map_err(|error| Error::local("cannot read the local file", &error))?;
     Ok(found == Some(recorded.crc()))
 }

@@ -38,7 +38,7 @@ pub(super) async fn require_unchanged(
     if after.len() == before.len() && after.modified().ok() == before.modified().ok() {
         return Ok(());
     }
-    let beginning = local_crc(Arc::new(file), 0, before.len(), |_| {}).await;
+    let beginning = local_crc(Arc::new(file), 0, before.len()).await;
     if beginning.map_err(wrong)? == Some(stored) {
         if after.len() > before.len() {
             context.control.note(&format!(
