@@ -1,6 +1,6 @@
 //! Tells the leader about reads and writes that keep failing on the chunkservers, so that the cluster's health shows them.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use gabion_protocol::messages::master::{Call, FailureReport};
 
@@ -28,8 +28,9 @@ impl Masters {
     }
 
     async fn report_after(&self, pause: Duration, report: FailureReport) {
-        if !self.last_report.is_older_than(pause) {
-            return;
+        match &mut *self.last_report.lock() {
+            Some(last) if last.elapsed() < pause => return,
+            last => *last = Some(Instant::now()),
         }
         let asking = self.ask_within(Call::ReportFailure(report), TIMEOUT, InDoubt::default());
         if let Err(error) = asking.await {

@@ -10,7 +10,6 @@ mod command_batcher;
 mod endpoint;
 mod failures;
 mod in_doubt;
-mod last_report;
 mod link;
 mod on_behalf;
 mod one_cluster;
@@ -77,7 +76,8 @@ pub(crate) struct Masters {
     records: Sessions,
     /// Whether a master has reported that the cluster has the feature level of this release.
     is_upgraded: AtomicBool,
-    last_report: last_report::LastReport,
+    /// When this client has last reported a failure.
+    last_report: Mutex<Option<Instant>>,
     overload: overload::Overload,
     /// Commands that wait to be sent together.
     batches: Arc<CommandBatches>,
@@ -240,7 +240,7 @@ impl Masters {
             sessions: Sessions::default(),
             records: Sessions::default(),
             is_upgraded: AtomicBool::new(false),
-            last_report: last_report::LastReport::default(),
+            last_report: Mutex::default(),
             overload: overload::Overload::default(),
             batches: Arc::default(),
             me: Weak::clone(me),
