@@ -108,11 +108,19 @@ impl Keys {
     }
 }
 
+/// What is needed on another thread to sign tokens and tickets for `asker`.
+#[derive(Debug, Clone)]
+pub(super) struct Issuer {
+    pub(super) keys: Keys,
+    pub(super) asker: Identity,
+    /// Decides which replicas are marked as healthy.
+    pub(super) fleet: FleetAtTime,
+}
+
 /// Signs the tokens and tickets of one answer. The row and the key of each chunkserver are looked up once.
 pub(super) struct Signer<'a> {
-    pub(super) keys: &'a Keys,
+    issuer: &'a Issuer,
     pub(super) rows: &'a dyn Rows,
-    pub(super) asker: &'a Identity,
     pub(super) session: SessionId,
     pub(super) now: StateTime,
     /// How long a token to write is valid, in milliseconds.
@@ -128,32 +136,26 @@ pub(super) struct Signer<'a> {
 }
 
 impl<'a> Signer<'a> {
-    /// Returns a signer for the `session` of `asker`, with the settings and the state time of `rows`.
+    /// Returns a signer for a `session` of the asker, with the settings and the state time of `rows`.
     ///
     /// # Errors
     /// [`RowsError`] if the rows cannot be read.
-    pub(super) fn new(
-        keys: &'a Keys,
-        rows: &'a dyn Rows,
-        asker: &'a Identity,
-        session: SessionId,
-    ) -> Result<Self, RowsError> {
+    pub(super) fn new(issuer: &'a Issuer, rows: &'a dyn Rows, session: SessionId) -> Result<Self, RowsError> {
         let settings = read::cluster(rows)?.map(|cluster| cluster.settings);
         let token_ms = settings.map_or(0, |settings| settings.token_ms);
         let read_ms = settings
-            .filter(|_| asker.role != Role::Chunkserver)
+            .filter(|_| issuer.asker.role != Role::Chunkserver)
             .map(|settings| unlinked::read_token_ms(&settings));
         Ok(Self {
-            keys,
+            issuer,
             rows,
-            asker,
             session,
             now: read::now(rows)?,
             token_ms,
             read_ms: read_ms.unwrap_or(token_ms),
             limits_ranges: rows.rights().is_some() && read::is_upgraded(rows)?,
             timeline: restored::token_timeline(rows)?,
-            table: keys.heartbeat_rows.current_servers(),
+            table: issuer.keys.heartbeat_rows.current_servers(),
             servers: BTreeMap::new(),
         })
     }
@@ -164,7 +166,7 @@ impl<'a> Signer<'a> {
         if !self.servers.contains_key(&id)
             && let Some(server) = read::server(rows, id)?
         {
-            let key = self.keys.of_server_in(self.timeline, rows, id, &server)?;
+            let key = self.issuer.keys.of_server_in(self.timeline, rows, id, &server)?;
             self.servers.insert(id, (server, key));
         }
         Ok(self.servers.get(&id))
@@ -220,11 +222,10 @@ impl<'a> Signer<'a> {
         id: ChunkId,
         chunk: &Chunk,
         damaged: &[ServerId],
-        fleet: &FleetAtTime,
     ) -> Result<Vec<Replica>, RowsError> {
         let mut readable = Vec::with_capacity(chunk.replicas.len());
         for replica in chunk.replicas_in(ReplicaState::Live) {
-            if let Some(mut signed) = self.readable(id, chunk, (replica.server, replica.number), fleet)? {
+            if let Some(mut signed) = self.readable(id, chunk, (replica.server, replica.number))? {
                 signed.healthy &= !damaged.contains(&replica.server);
                 readable.push(signed);
             }
@@ -233,13 +234,13 @@ impl<'a> Signer<'a> {
         Ok(readable)
     }
 
-    /// Returns one replica of the chunk `id` with a read token; `None` if its chunkserver is not registered.
-    fn readable(
+    /// Returns one replica of the chunk `id` with a read token; `None` if its chunkserver is not registered. With the
+    /// number [`gabion_protocol::erasure::PROXY`], the server computes the bytes from the stripe.
+    pub(super) fn readable(
         &mut self,
         id: ChunkId,
         chunk: &Chunk,
         (server, replica): (ServerId, ReplicaNumber),
-        fleet: &FleetAtTime,
     ) -> Result<Option<Replica>, RowsError> {
         let grant = Grant {
             chunk: id,
@@ -250,10 +251,11 @@ impl<'a> Signer<'a> {
             session: self.session,
             expires: self.now.plus(self.read_ms),
         };
+        let issuer = self.issuer;
         Ok(self.server(server)?.map(|(row, key)| Replica {
             server,
             token: Token::sign(grant, key),
-            healthy: fleet.is_alive(server, row),
+            healthy: issuer.fleet.is_alive(server, row),
         }))
     }
 
@@ -264,13 +266,10 @@ impl<'a> Signer<'a> {
         entry: Entry,
         at: Option<Revision>,
         range: (u64, u32),
-        fleet: &FleetAtTime,
     ) -> Result<Located, RowsError> {
-        let located = self.locate_without_servers(entry, at, range, fleet)?;
-        Ok(Located {
-            servers: self.accesses(),
-            ..located
-        })
+        let mut located = self.locate_without_servers(entry, at, range)?;
+        located.servers = self.accesses();
+        Ok(located)
     }
 
     /// As [`Self::locate`], for an answer that lists the chunkservers once for many files.
@@ -279,7 +278,6 @@ impl<'a> Signer<'a> {
         entry: Entry,
         at: Option<Revision>,
         (offset, limit): (u64, u32),
-        fleet: &FleetAtTime,
     ) -> Result<Located, RowsError> {
         let (found, mut more) = read::extents(self.rows, entry.ino, at, offset, limit)?;
         let (mut extents, limit) = (Vec::with_capacity(found.len()), read::extents_limit(limit));
@@ -287,7 +285,7 @@ impl<'a> Signer<'a> {
             if extents.len() > limit {
                 break;
             }
-            extents.extend(self.extents(extent, offset, fleet)?);
+            extents.extend(self.extents(extent, offset)?);
         }
         // An encoded chunk yields several extents. If the page is cut, the client must know, or it would read the rest as zeros.
         more |= extents.len() > limit;
@@ -318,9 +316,10 @@ impl<'a> Signer<'a> {
 
     /// Returns how to reach every chunkserver for which this signer has made a token.
     pub(super) fn accesses(&self) -> Vec<ServerAccess> {
+        let Issuer { keys, asker, .. } = self.issuer;
         let mut accesses = Vec::with_capacity(self.servers.len());
         for (id, (server, key)) in &self.servers {
-            accesses.push(self.keys.access(*id, server, key, self.asker, self.now));
+            accesses.push(keys.access(*id, server, key, asker, self.now));
         }
         accesses
     }
@@ -331,9 +330,7 @@ impl<'a> Signer<'a> {
 pub(super) struct OrderAccess {
     /// The chunkserver.
     pub(super) target: ServerId,
-    pub(super) keys: Keys,
-    pub(super) identity: Identity,
-    pub(super) fleet: FleetAtTime,
+    pub(super) issuer: Issuer,
     pub(super) route: Route,
 }
 
@@ -348,7 +345,7 @@ impl OrderAccess {
             opened: read::now(rows)?,
             random: u64::from(self.target.0),
         };
-        Signer::new(&self.keys, rows, &self.identity, session)
+        Signer::new(&self.issuer, rows, session)
     }
 
     /// Returns the replicas of a chunk that can be read, healthy ones first. A replica that its own server calls damaged is
@@ -358,10 +355,10 @@ impl OrderAccess {
     /// [`RowsError`] if the rows cannot be read.
     pub(super) fn sources(&self, view: &ChunkView, signer: &mut Signer<'_>) -> Result<Vec<Replica>, RowsError> {
         let reported: Vec<ServerId> = view.reported.iter().copied().collect();
-        let mut sources = signer.replicas_of(view.id, &view.chunk, &reported, &self.fleet)?;
+        let mut sources = signer.replicas_of(view.id, &view.chunk, &reported)?;
         sources.retain(|replica| !view.damaged.contains(&replica.server));
         if let Some(stripe) = view.stripe.as_deref().filter(|_| !view.chunk.is_shard()) {
-            signer.add_proxies(&mut sources, (view.id, &view.chunk), stripe, &self.fleet)?;
+            signer.add_proxies(&mut sources, (view.id, &view.chunk), stripe)?;
         }
         self.route.steer(&mut sources, |_| false);
         Ok(sources)

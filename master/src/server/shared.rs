@@ -16,7 +16,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::access::{FleetAtTime, Keys};
+use super::access::{FleetAtTime, Issuer, Keys};
 use super::chunkservers::memory::processes::Processes;
 use super::memory::Memory;
 use super::shares::log::{self, LogError};
@@ -235,6 +235,12 @@ impl Master {
             now: monotonic(),
             chunk_bytes: self.settings().cluster.chunk_size.0,
         }
+    }
+
+    /// Returns what signs tokens and tickets for `asker`.
+    pub(super) fn issuer(&self, asker: &Identity) -> Issuer {
+        let (keys, asker, fleet) = (self.keys.clone(), asker.clone(), self.fleet_now());
+        Issuer { keys, asker, fleet }
     }
 
     /// Returns this master's epoch, if it leads and a majority has confirmed that a moment ago.

@@ -5,10 +5,10 @@
 //! on request. They are marked as unhealthy while a real replica is healthy, so a client turns to them only when it has to.
 
 use gabion_protocol::erasure::PROXY;
-use gabion_protocol::ids::{ChunkId, ServerId};
+use gabion_protocol::ids::ChunkId;
 use gabion_protocol::messages::master::{Extent, Replica, ShardInfo, StripeInfo};
 
-use super::{FleetAtTime, Signer};
+use super::Signer;
 use gabion_state::erasure::stripes::StripeRows;
 use gabion_state::key::Chunk;
 use gabion_state::read::FileExtent;
@@ -17,12 +17,7 @@ use gabion_state::rows::RowsError;
 impl Signer<'_> {
     /// Returns an extent of a file as clients get it, in several parts if it spans shards. Parts that end before the file offset
     /// `from` are left out.
-    pub(super) fn extents(
-        &mut self,
-        found: &FileExtent,
-        from: u64,
-        fleet: &FleetAtTime,
-    ) -> Result<Vec<Extent>, RowsError> {
+    pub(super) fn extents(&mut self, found: &FileExtent, from: u64) -> Result<Vec<Extent>, RowsError> {
         let FileExtent { offset, extent, .. } = *found;
         let part = |id, chunk: &Chunk, replicas| Extent {
             offset,
@@ -40,9 +35,9 @@ impl Signer<'_> {
             .as_ref()
             .filter(|rows| rows.stripe.is_complete() && found.chunk.live() == 0)
         else {
-            let mut replicas = self.replicas_of(extent.chunk, &found.chunk, &found.damaged, fleet)?;
+            let mut replicas = self.replicas_of(extent.chunk, &found.chunk, &found.damaged)?;
             if let Some(rows) = &rows {
-                self.add_proxies(&mut replicas, (extent.chunk, &found.chunk), rows, fleet)?;
+                self.add_proxies(&mut replicas, (extent.chunk, &found.chunk), rows)?;
             }
             return Ok(vec![part(extent.chunk, &found.chunk, replicas)]);
         };
@@ -57,8 +52,8 @@ impl Signer<'_> {
             if next <= from {
                 continue;
             }
-            let mut replicas = self.replicas_of(shard.id, &shard.chunk, &shard.reported, fleet)?;
-            self.add_proxies(&mut replicas, (shard.id, &shard.chunk), rows, fleet)?;
+            let mut replicas = self.replicas_of(shard.id, &shard.chunk, &shard.reported)?;
+            self.add_proxies(&mut replicas, (shard.id, &shard.chunk), rows)?;
             parts.push(Extent {
                 offset,
                 length,
@@ -76,7 +71,6 @@ impl Signer<'_> {
         replicas: &mut Vec<Replica>,
         (id, chunk): (ChunkId, &Chunk),
         rows: &StripeRows,
-        fleet: &FleetAtTime,
     ) -> Result<(), RowsError> {
         let has_healthy = replicas.iter().any(|replica| replica.healthy);
         let wanted = rows.scheme().parity() + usize::from(replicas.is_empty());
@@ -94,7 +88,7 @@ impl Signer<'_> {
                 break;
             }
             if replicas.iter().chain(&proxies).all(|listed| listed.server != server) {
-                proxies.extend(self.proxy(id, chunk, server, fleet)?);
+                proxies.extend(self.readable(id, chunk, (server, PROXY))?);
             }
         }
         proxies.sort_by_key(|proxy| !proxy.healthy);
@@ -106,29 +100,14 @@ impl Signer<'_> {
         Ok(())
     }
 
-    /// Returns `server` as a proxy for the chunk `id`; `None` if the server is not registered.
-    pub(in crate::server) fn proxy(
-        &mut self,
-        id: ChunkId,
-        chunk: &Chunk,
-        server: ServerId,
-        fleet: &FleetAtTime,
-    ) -> Result<Option<Replica>, RowsError> {
-        self.readable(id, chunk, (server, PROXY), fleet)
-    }
-
     /// Returns a stripe with the tokens to read its shards.
-    pub(in crate::server) fn stripe(
-        &mut self,
-        rows: &StripeRows,
-        fleet: &FleetAtTime,
-    ) -> Result<StripeInfo, RowsError> {
+    pub(in crate::server) fn stripe(&mut self, rows: &StripeRows) -> Result<StripeInfo, RowsError> {
         let mut shards = vec![None; rows.scheme().shards()];
         for shard in &rows.shards {
             shards[shard.index] = Some(ShardInfo {
                 chunk: shard.id,
                 crc: shard.chunk.crc,
-                replicas: self.replicas_of(shard.id, &shard.chunk, &shard.reported, fleet)?,
+                replicas: self.replicas_of(shard.id, &shard.chunk, &shard.reported)?,
             });
         }
         let mut servers = self.accesses();

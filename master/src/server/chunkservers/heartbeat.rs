@@ -289,9 +289,7 @@ impl Master {
         let view = Box::pin(self.proven_view()).await?;
         let access = OrderAccess {
             target: server,
-            keys: self.keys.clone(),
-            identity: peer.identity.clone(),
-            fleet: self.fleet_now(),
+            issuer: self.issuer(&peer.identity),
             route: self.memory.paths.route(|| Host::Chunkserver(server)),
         };
         let assigned = Arc::clone(&self.memory.repairs.state.lock().assigned);

@@ -24,7 +24,7 @@ impl Master {
         view: View,
         chunk: ChunkId,
     ) -> Result<Response, WireError> {
-        let (keys, asker, fleet) = (self.keys.clone(), asker.clone(), self.fleet_now());
+        let issuer = self.issuer(asker);
         read_view(view, move |view| {
             let rows = match read::chunk(view, chunk)? {
                 Some(row) => StripeRows::committed(view, chunk, &row)?,
@@ -33,6 +33,7 @@ impl Master {
             let Some(rows) = rows else {
                 return Ok(Response::Stripe(None));
             };
+            let asker = &issuer.asker;
             if asker.role == Role::Chunkserver && !takes_part(view, &rows, asker.name_and_root().0)? {
                 let message = format!("{asker} is not allowed to read the stripe of chunk {}", rows.id);
                 return Err(WireError::new(ErrorCode::WrongRole, message).why("it holds no shard of that stripe"));
@@ -42,7 +43,7 @@ impl Master {
                 opened: read::now(view)?,
                 random: 0,
             };
-            let info = Signer::new(&keys, view, &asker, session)?.stripe(&rows, &fleet)?;
+            let info = Signer::new(&issuer, view, session)?.stripe(&rows)?;
             Ok(Response::Stripe(Some(Box::new(info))))
         })
         .await

@@ -259,10 +259,10 @@ impl Master {
         request: RequestId,
         granted: Vec<GrantedChunk>,
     ) -> Result<(Vec<ChunkGrant>, Vec<ServerAccess>), WireError> {
-        let (keys, asker) = (self.keys.clone(), asker.clone());
+        let issuer = self.issuer(asker);
         // The command was applied here before its answer came, so that these rows hold what it made.
         read_view(self.raft.stale_view().await, move |view| {
-            let mut signer = Signer::new(&keys, view, &asker, request.session)?;
+            let mut signer = Signer::new(&issuer, view, request.session)?;
             let grants = signer.grants(&granted)?;
             Ok((grants, signer.accesses()))
         })

@@ -82,7 +82,7 @@ impl Master {
                 self.read_listing(view, list).await
             }
             MetadataRead::Open { session } => {
-                let (keys, asker, fleet) = (self.keys.clone(), asker.clone(), self.fleet_now());
+                let issuer = self.issuer(asker);
                 let open = reading("read", query, grantor, move |view, query| {
                     let read::Opened { place, name, handle } = read::open(view, Some(query.base), &query.path)?;
                     let metadata = Box::new(metadata::of_place(view, &name, &place, &query.filter)?);
@@ -90,8 +90,8 @@ impl Master {
                         let path = query.path.clone();
                         return Err(Refusal::IsDirectory { path }.into());
                     }
-                    let mut signer = Signer::new(&keys, view, &asker, session)?;
-                    let located = signer.locate(metadata.entry.clone(), place.at, (0, u32::MAX), &fleet)?;
+                    let mut signer = Signer::new(&issuer, view, session)?;
+                    let located = signer.locate(metadata.entry.clone(), place.at, (0, u32::MAX))?;
                     Ok(Response::Opened {
                         metadata,
                         located,

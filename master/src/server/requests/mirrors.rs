@@ -44,7 +44,7 @@ impl Master {
         view: View,
         query: MirrorQuery,
     ) -> Result<Response, WireError> {
-        let (keys, asker, fleet) = (self.keys.clone(), asker.clone(), self.fleet_now());
+        let issuer = self.issuer(asker);
         let serving = match query {
             MirrorQuery::Damage { .. } => self.servers_if_damaged().await?,
             _ => None,
@@ -55,11 +55,15 @@ impl Master {
                 MirrorQuery::Show(end) => MirrorAnswer::End(Box::new(ends::show(view, *end)?)),
                 MirrorQuery::Condition(end) => MirrorAnswer::Condition(Box::new(condition::show(view, *end)?)),
                 MirrorQuery::Readiness(end) => MirrorAnswer::Readiness(Box::new(readiness::show(view, *end)?)),
-                MirrorQuery::S3Keys { root, after } => {
-                    MirrorAnswer::S3Keys(s3_keys::guests(view, &asker.holder(), root, after, PAGE_BYTES_MAX)?)
-                }
+                MirrorQuery::S3Keys { root, after } => MirrorAnswer::S3Keys(s3_keys::guests(
+                    view,
+                    &issuer.asker.holder(),
+                    root,
+                    after,
+                    PAGE_BYTES_MAX,
+                )?),
                 MirrorQuery::Items { end, snapshot, after } => {
-                    let secrets = |holder: &Identity, host| keys.ring.guest_secrets(holder, host);
+                    let secrets = |holder: &Identity, host| issuer.keys.ring.guest_secrets(holder, host);
                     let (page, secret) = export::page(view, (*end, snapshot), after.as_ref(), ITEM_BUDGET, &secrets)?;
                     let mut nonce = [0; 12];
                     getrandom::fill(&mut nonce).expect("the operating system provides randomness");
@@ -79,9 +83,8 @@ impl Master {
                     after,
                     session,
                 } => {
-                    let (mut signer, at) = (Signer::new(&keys, view, &asker, *session)?, Some(Revision(to.revision)));
-                    let mut locate =
-                        |entry, offset| signer.locate_without_servers(entry, at, (offset, EXTENTS_MAX), &fleet);
+                    let (mut signer, at) = (Signer::new(&issuer, view, *session)?, Some(Revision(to.revision)));
+                    let mut locate = |entry, offset| signer.locate_without_servers(entry, at, (offset, EXTENTS_MAX));
                     let mut page = changes::page(view, *end, (from.as_ref(), to), after.as_ref(), BUDGET, &mut locate)?;
                     page.servers = signer.accesses();
                     page.servers.truncate(TICKETS_MAX);

@@ -49,7 +49,7 @@ impl Master {
         // In a snapshot, the same inode has other bytes.
         let is_current =
             part.freshness == Freshness::Linearizable && !path.names().any(|name| name == SNAPSHOT_DIRECTORY);
-        let (keys, reader, fleet) = (self.keys.clone(), asker.clone(), self.fleet_now());
+        let issuer = self.issuer(asker);
         let by_path = read_view(view, move |view| {
             let cannot = match part.base {
                 None => format!("cannot read {path}"),
@@ -68,8 +68,8 @@ impl Master {
                 let message = format!("{cannot}: it is a directory");
                 return Err(WireError::new(ErrorCode::IsDirectory, message));
             }
-            let mut signer = Signer::new(&keys, view, &reader, part.session)?;
-            let located = signer.locate(place.entry(view, &name)?, place.at, part.range, &fleet)?;
+            let mut signer = Signer::new(&issuer, view, part.session)?;
+            let located = signer.locate(place.entry(view, &name)?, place.at, part.range)?;
             Ok(Response::LocatedFile { located, handle })
         });
         let leads_elsewhere = [ErrorCode::Conflict, ErrorCode::NotFound, ErrorCode::NotDirectory];
@@ -123,12 +123,11 @@ impl Master {
     /// space allows. A writer reads its own upload in the same way.
     async fn locate_open(&self, asker: &Identity, ino: Ino, part: FilePart) -> Result<Option<Located>, WireError> {
         for is_extended in [false, true] {
-            let (keys, asker, fleet) = (self.keys.clone(), asker.clone(), self.fleet_now());
-            let view = self.confine(&asker, self.view().await?).await?;
+            let issuer = self.issuer(asker);
+            let view = self.confine(asker, self.view().await?).await?;
             let located = read_view(view, move |view| {
                 let locate = |entry| {
-                    let mut signer = Signer::new(&keys, view, &asker, part.session)?;
-                    let located = signer.locate(entry, None, part.range, &fleet)?;
+                    let located = Signer::new(&issuer, view, part.session)?.locate(entry, None, part.range)?;
                     Ok::<_, WireError>(Found::Located(Box::new(located)))
                 };
                 if let Some(entry) = read::own_upload(view, ino, part.session)? {

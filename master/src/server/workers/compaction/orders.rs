@@ -130,6 +130,6 @@ fn compaction_input(
 /// Returns the number of streams that a server has open.
 fn open_streams(rows: &dyn Rows, access: &OrderAccess, server: ServerId) -> u32 {
     let row = read::server(rows, server).ok().flatten();
-    let seen = row.and_then(|row| access.fleet.fleet.seen(server, row.incarnation));
+    let seen = row.and_then(|row| access.issuer.fleet.fleet.seen(server, row.incarnation));
     seen.map_or(u32::MAX, |seen| seen.load.streams)
 }

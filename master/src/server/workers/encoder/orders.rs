@@ -53,7 +53,7 @@ pub(in crate::server) fn stripe_orders(
                     replica.state = ReplicaState::Live;
                 }
             }
-            orders.push(Order::CheckStripe(signer.stripe(&stripe, &access.fleet)?));
+            orders.push(Order::CheckStripe(signer.stripe(&stripe)?));
         }
     }
     Ok(orders)

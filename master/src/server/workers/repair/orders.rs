@@ -1,5 +1,6 @@
 //! The orders to create replicas and to repair them in place. They are sent with the answers to heartbeats.
 
+use gabion_protocol::erasure::PROXY;
 use gabion_protocol::ids::ServerId;
 use gabion_protocol::limits::{REPLICATE_ORDERS_MAX, REPLICATION_SOURCES_MAX};
 use gabion_protocol::messages::master::{Order, Replica, ReplicateOrder};
@@ -87,16 +88,13 @@ fn replicate_order(
     let is_in_place = view.damaged.contains(&access.target);
     // Decoding reads the damaged replicas of a shard anyway.
     if (healthy == 0 || is_in_place) && !view.damaged.is_empty() && !view.chunk.is_shard() {
-        sources = signer.replicas_of(view.id, &view.chunk, &[], &access.fleet)?;
+        sources = signer.replicas_of(view.id, &view.chunk, &[])?;
         sources.sort_by_key(|source| (!source.healthy, view.damaged.contains(&source.server)));
     }
     sources.retain(|source| source.server != access.target);
     if view.stripe.is_some() {
         let at = healthy.min(REPLICATION_SOURCES_MAX - 1).min(sources.len());
-        sources.splice(
-            at..at,
-            signer.proxy(view.id, &view.chunk, access.target, &access.fleet)?,
-        );
+        sources.splice(at..at, signer.readable(view.id, &view.chunk, (access.target, PROXY))?);
     }
     let order = ReplicateOrder {
         chunk: key.chunk,
