@@ -33,10 +33,8 @@ impl Worker for RootReports {
     const NAME: &str = "root key reports";
     const PACE: Pace = Pace::Every(PERIOD);
 
-    async fn round(&mut self, master: &Master, round: &mut Round) -> Result<(), WireError> {
-        if !master.keys.ring.has_later_root() {
-            round.finish();
-        } else {
+    async fn round(&mut self, master: &Master, _: &mut Round) -> Result<(), WireError> {
+        if master.keys.ring.has_later_root() {
             master.raft.survey_roots().await;
         }
         Ok(())

@@ -90,7 +90,7 @@ async fn a_worker_that_keeps_failing_is_a_finding_until_it_succeeds_or_ends() {
     stop(running).await;
 }
 
-/// Reports whether each round was woken. It asks for a second round, and finishes with that.
+/// Reports whether each round was woken. A round that was woken asks for another.
 struct Sleeper(mpsc::Sender<bool>);
 
 static WAKE: Notify = Notify::const_new();
@@ -108,24 +108,26 @@ impl Worker for Sleeper {
 
     async fn round(&mut self, _: &Master, round: &mut Round) -> Result<(), WireError> {
         self.0.try_send(round.is_woken).unwrap();
-        match round.is_woken {
-            true => round.repeat_within(Duration::ZERO),
-            false => round.finish(),
+        if round.is_woken {
+            round.repeat_within(Duration::ZERO);
         }
         Ok(())
     }
 }
 
 #[gabion_simulated_kernel::test]
-async fn a_worker_can_be_woken_ask_for_another_round_and_finish() {
+async fn a_worker_can_be_woken_and_ask_for_another_round() {
     let cluster = Cluster::of(1);
     let running = cluster.start().await;
     let (sender, mut rounds) = mpsc::channel(64);
     WAKE.notify_one();
-    let ran = tokio::time::timeout(HANG_TIMEOUT, run(&running[0].master, Sleeper(sender)));
-    ran.await.expect("the worker finishes");
-    let rounds = [rounds.recv().await, rounds.recv().await, rounds.recv().await];
-    assert_eq!(rounds, [Some(true), Some(false), None]);
+    let task = tokio::spawn(run(&running[0].master, Sleeper(sender)));
+    for is_woken in [true, false] {
+        let round = tokio::time::timeout(HANG_TIMEOUT, rounds.recv()).await;
+        assert_eq!(round.expect("a round begins"), Some(is_woken));
+    }
+    task.abort();
+    assert_eq!(rounds.recv().await, None);
     stop(running).await;
 }
 

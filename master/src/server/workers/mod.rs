@@ -102,7 +102,7 @@ async fn lead_each_term(master: Arc<Master>) {
         // A leader that loses its majority keeps its workers. Their proposals fail until the majority is back.
         let deposed = leadership.wait_for(|later| later.leader != Some(master.id.0) || later.term != term);
         tokio::select! {
-            _ = FuturesUnordered::from_iter(of_leader(&master, term)).count() => unreachable!("the ticker never finishes"),
+            _ = FuturesUnordered::from_iter(of_leader(&master, term)).count() => unreachable!("workers never finish"),
             ended = deposed => if ended.is_err() {
                 return;
             },

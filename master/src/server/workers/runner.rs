@@ -17,7 +17,7 @@ use gabion_raft::timer::every;
 /// A wait that ends this much too late means that the process was paused.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Returns a future that runs `worker` until the worker finishes or the future is dropped.
+/// Returns a future that runs `worker` until it is dropped.
 pub(in crate::server) fn run<W: Worker>(master: &Arc<Master>, mut worker: W) -> BoxFuture<'static, ()> {
     let master = Arc::clone(master);
     Box::pin(async move {
@@ -29,7 +29,7 @@ pub(in crate::server) fn run<W: Worker>(master: &Arc<Master>, mut worker: W) -> 
             timer: None,
         };
         let mut round = Round::begin(false, false);
-        while !round.is_last {
+        loop {
             round = runner.next_round(&round).await;
             runner.record(&worker.round(&master, &mut round).await);
         }
@@ -51,10 +51,7 @@ impl Runner<'_> {
     async fn next_round(&mut self, last: &Round) -> Round {
         let is_woken = match self.pace {
             Pace::Every(period) => self.next_period(period).await,
-            Pace::EveryTick => {
-                let period = self.master.tick_period();
-                self.next_period(period).await
-            }
+            Pace::EveryTick => self.next_period(self.master.tick_period()).await,
             Pace::Scanning { rest, interval } => loop {
                 let (rest, interval, began) = (rest.max(last.rest), interval.min(last.interval), monotonic());
                 sleep(rest).await;
@@ -71,7 +68,6 @@ impl Runner<'_> {
 
     /// Waits for the next `period`, and returns whether the worker was woken before it.
     async fn next_period(&mut self, period: Duration) -> bool {
-        self.timer.take_if(|timer| timer.period() != period);
         is_woken_before(self.wake, self.timer.get_or_insert_with(|| every(period)).tick()).await
     }
 

@@ -57,7 +57,6 @@ pub(in crate::server) struct Round {
     began: Duration,
     pub(super) rest: Duration,
     pub(super) interval: Duration,
-    pub(super) is_last: bool,
 }
 
 impl Round {
@@ -68,7 +67,6 @@ impl Round {
             began: monotonic(),
             rest: Duration::ZERO,
             interval: Duration::MAX,
-            is_last: false,
         }
     }
 
@@ -92,11 +90,6 @@ impl Round {
     /// Shortens the wait that follows the rest to `interval`.
     pub(in crate::server) fn repeat_within(&mut self, interval: Duration) {
         self.interval = self.interval.min(interval);
-    }
-
-    /// Ends the worker after this round.
-    pub(in crate::server) fn finish(&mut self) {
-        self.is_last = true;
     }
 }
 
