@@ -1,6 +1,5 @@
 //! The commands that initialise a cluster. The first leader logs them, and a restore applies them offline.
 
-use gabion_protocol::health::Event;
 use gabion_protocol::hello::{LEVEL_MAX, LEVEL_MIN};
 use gabion_protocol::ids::{ClusterId, Timeline};
 use gabion_protocol::keys::{Identity, Role};
@@ -8,12 +7,12 @@ use gabion_protocol::messages::master::{DefaultAccess, KeyChange};
 use gabion_protocol::tls::TlsMode;
 
 use crate::config::Config;
-use crate::settings::{RETENTION_KEY, TLS_KEY, command_for};
+use crate::settings::{RETENTION_KEY, TLS_KEY, store};
 use gabion_state::access::keys;
 use gabion_state::events::note;
 use gabion_state::locks::LockCommand;
 use gabion_state::rows::{Rows, RowsError};
-use gabion_state::settings::{self, SettingUpdate};
+use gabion_state::settings;
 use gabion_state::{Bootstrap, Command, read};
 
 /// Returns the commands that `rows` lack before this release can serve them. A new cluster needs all its first commands. One that an
@@ -56,13 +55,11 @@ fn initial_settings(config: &Config, rows: &dyn Rows, wall_ms: i64) -> Result<Ve
     for (key, value) in [(TLS_KEY, tls), (RETENTION_KEY, limit)] {
         if let Some(value) = value.filter(|_| !set.values.contains_key(key)) {
             let text = format!("{key}: {value} (configured for the new cluster)");
-            let update = SettingUpdate {
-                after: set.version + commands.len() as u64,
-                key: key.to_owned(),
-                value: Some(value),
-                defaults: None,
-            };
-            commands.push(command_for(update, note("OPERATOR_CHANGE", &text, wall_ms)));
+            let (after, event) = (
+                set.version + commands.len() as u64,
+                note("OPERATOR_CHANGE", &text, wall_ms),
+            );
+            commands.push(store(after, key, Some(value), event));
         }
     }
     let is_open = keys::policy(rows)?.unwrap_or_default().default == DefaultAccess::Full;
@@ -80,15 +77,4 @@ fn initial_settings(config: &Config, rows: &dyn Rows, wall_ms: i64) -> Result<Ve
     let keep_ms = cluster.trash.millis();
     commands.push(Command::BeginTrash { keep_ms });
     Ok(commands)
-}
-
-/// Returns the command that sets the TLS mode, if the settings still have the version `after`.
-pub(crate) fn set_tls(after: u64, mode: TlsMode, event: Event) -> Command {
-    let update = SettingUpdate {
-        after,
-        key: TLS_KEY.to_owned(),
-        value: Some(mode.to_string()),
-        defaults: None,
-    };
-    Command::ChangeSetting { update, event }
 }

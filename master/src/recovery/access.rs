@@ -8,8 +8,8 @@ use gabion_protocol::messages::master::{DefaultAccess, KeyChange};
 use gabion_protocol::text::count;
 use gabion_protocol::tls::TlsMode;
 
-use crate::first_commands::set_tls;
 use crate::settings::ClusterState;
+use crate::settings::{TLS_KEY, store};
 use gabion_state::access::keys;
 use gabion_state::events::note;
 use gabion_state::recovery::RecoveryStep;
@@ -69,7 +69,8 @@ impl AccessPlan {
             return Ok(vec![Command::Recovery(RecoveryStep::Resume { by, event })]);
         }
         let event = note("OPERATOR_CHANGE", "the restore set the TLS mode to require", wall_ms);
-        let mut commands = vec![set_tls(settings::stored(rows)?.version, TlsMode::Require, event)];
+        let (after, mode) = (settings::stored(rows)?.version, TlsMode::Require.to_string());
+        let mut commands = vec![store(after, TLS_KEY, Some(mode), event)];
         if self.is_empty {
             let text = "the restore removed all access from client keys without grants";
             let (change, event) = (

@@ -21,7 +21,7 @@ mod values;
 
 pub(crate) use effective::{ClusterState, effective};
 pub(crate) use members::member_warnings;
-pub(crate) use survey::{Survey, command_for};
+pub(crate) use survey::{Survey, command_for, store};
 pub(crate) use table::{RETENTION_KEY, TLS_KEY, find};
 pub(crate) use values::stated;
 

@@ -223,6 +223,17 @@ impl Survey {
     }
 }
 
+/// Returns the command that stores `value` under `key`, which is no default of files, if the settings still have the version `after`.
+pub(crate) fn store(after: u64, key: &str, value: Option<String>, event: Event) -> Command {
+    let update = SettingUpdate {
+        after,
+        key: key.to_owned(),
+        value,
+        defaults: None,
+    };
+    command_for(update, event)
+}
+
 /// Returns the command that makes `update`, whose value has been validated.
 pub(crate) fn command_for(update: SettingUpdate, event: Event) -> Command {
     if update.key != RETENTION_KEY {

@@ -17,9 +17,8 @@ use gabion_protocol::text::rough_span;
 use gabion_protocol::tls::{TlsMode, TlsSetting};
 
 use super::events::note_event;
-use crate::first_commands::set_tls;
 use crate::server::shared::{Master, conflict, read_many};
-use crate::settings::TLS_KEY;
+use crate::settings::{TLS_KEY, store};
 use gabion_raft::blocking::blocking;
 use gabion_raft::store::durable;
 use gabion_state::access::keys;
@@ -129,7 +128,8 @@ impl Master {
         if apply {
             let text = format!("{TLS_KEY}: {} -> {mode}", status.mode);
             let event = note_event("OPERATOR_CHANGE", &text, Some(operator));
-            self.propose(&set_tls(version, mode, event)).await?;
+            let command = store(version, TLS_KEY, Some(mode.to_string()), event);
+            self.propose(&command).await?;
             if self.refresh_settings(self.view().await?).await?.tls().mode != mode {
                 let message = format!("{cannot} right now: a setting was changed at the same time");
                 return Err(WireError::new(ErrorCode::Busy, message));

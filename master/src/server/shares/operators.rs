@@ -14,9 +14,9 @@ use super::limits;
 use super::subject::{Place, first_names, parent};
 use crate::server::operators::events::note_event;
 use crate::server::shared::{Master, read_many};
+use crate::settings::store;
 use gabion_raft::store::state_db::View;
-use gabion_state::settings::SettingUpdate;
-use gabion_state::{Command, read};
+use gabion_state::read;
 
 /// The most keys that can have a limit. They must leave room for the other settings.
 const LIMITED_KEYS_MAX: usize = 128;
@@ -64,18 +64,9 @@ impl Master {
         }
         if apply && limit != old {
             let (key, value) = limits::setting(name, limit);
-            let update = SettingUpdate {
-                after: settings.version,
-                key,
-                value,
-                defaults: None,
-            };
-            let event = note_event(
-                "OPERATOR_CHANGE",
-                &format!("key {name}: {old} -> {limit}"),
-                Some(operator),
-            );
-            self.propose(&Command::ChangeSetting { update, event }).await?;
+            let text = format!("key {name}: {old} -> {limit}");
+            let event = note_event("OPERATOR_CHANGE", &text, Some(operator));
+            self.propose(&store(settings.version, &key, value, event)).await?;
             self.refresh_settings(self.view().await?).await?;
             if self.memory.shares.limits.lock().of(name) != limit {
                 let message = format!("{cannot} right now: a setting was changed at the same time");
