@@ -54,53 +54,26 @@ impl Source for MasterSource {
         let (raft, counters) = (&self.master.raft, &self.master.memory.counters);
         let (now, space) = (raft.metrics(), raft.disk_space());
         let is_leading = raft.is_established_leader();
-        for (name, help, value) in [
-            (
-                "gabion_raft_leading",
-                "1 if this master is the leader and has a quorum, otherwise 0",
-                is_leading.into(),
-            ),
-            (
-                "gabion_raft_last_index",
-                "Index of the last entry in the Raft log",
-                now.last_log,
-            ),
-            (
-                "gabion_raft_applied_index",
-                "Index of the last Raft log entry that was applied",
-                now.applied,
-            ),
-            (
-                "gabion_master_state_bytes",
-                "Size of the metadata on disk",
-                now.state_bytes,
-            ),
-            (
-                "gabion_master_disk_free_bytes",
-                "Free space on the master's disk",
-                space.free,
-            ),
-            (
-                "gabion_master_disk_needed_bytes",
-                "Free space that the master needs to accept writes",
-                space.needed,
-            ),
-        ] {
-            scrape.gauge(name, help).is(value);
-        }
-        scrape
-            .counter(
-                "gabion_raft_leader_changes",
-                "Number of leader changes that this master has seen",
-            )
-            .is(counters.leader_changes.load(Ordering::Relaxed));
+        let help = "1 if this master is the leader and has a quorum, otherwise 0";
+        scrape.gauge("gabion_raft_leading", help).is(is_leading);
+        let help = "Index of the last entry in the Raft log";
+        scrape.gauge("gabion_raft_last_index", help).is(now.last_log);
+        let help = "Index of the last Raft log entry that was applied";
+        scrape.gauge("gabion_raft_applied_index", help).is(now.applied);
+        let help = "Size of the metadata on disk";
+        scrape.gauge("gabion_master_state_bytes", help).is(now.state_bytes);
+        let help = "Free space on the master's disk";
+        scrape.gauge("gabion_master_disk_free_bytes", help).is(space.free);
+        let help = "Free space that the master needs to accept writes";
+        scrape.gauge("gabion_master_disk_needed_bytes", help).is(space.needed);
+        let help = "Number of leader changes that this master has seen";
+        let changes = counters.leader_changes.load(Ordering::Relaxed);
+        scrape.counter("gabion_raft_leader_changes", help).is(changes);
         let help = "Time taken to write and sync the Raft log";
         scrape.histogram("gabion_raft_sync_duration_seconds", help, &[], raft.sync_durations());
         for (operation, durations) in counters.operations() {
-            let (name, help) = (
-                "gabion_master_request_duration_seconds",
-                "Time taken to handle a request or a batch of requests",
-            );
+            let name = "gabion_master_request_duration_seconds";
+            let help = "Time taken to handle a request or a batch of requests";
             scrape.histogram(name, help, &[("operation", operation)], durations);
         }
         counters.failures.measure(scrape);

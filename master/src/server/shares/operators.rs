@@ -100,42 +100,31 @@ impl Master {
         let totals = self.memory.shares.ledger.lock().totals();
         for (key, load) in totals {
             let labels = [("key", key.as_str())];
-            for (name, help, count) in [
-                ("gabion_key_requests", "Number of requests from the key", load.requests),
-                (
-                    "gabion_key_refused_requests",
-                    "Number of the key's requests that were refused because the master was busy",
-                    load.refused,
-                ),
-                (
-                    "gabion_key_written_bytes",
-                    "Bytes of file data that the key has written",
-                    load.written_bytes,
-                ),
-                (
-                    "gabion_key_opened_bytes",
-                    "Bytes of file data that the key has opened for reading",
-                    load.opened_bytes,
-                ),
-            ] {
-                scrape.counter(name, help).with(&labels, count);
-            }
-            for (name, help, micros) in [
-                (
-                    "gabion_key_work_seconds",
-                    "Time spent on the key's requests",
-                    load.work_us,
-                ),
-                (
-                    "gabion_key_wait_seconds",
-                    "Time that the key's requests have waited for their turn",
-                    load.wait_us,
-                ),
-            ] {
-                scrape
-                    .counter(name, help)
-                    .seconds_with(&labels, Duration::from_micros(micros));
-            }
+            let help = "Number of requests from the key";
+            scrape.counter("gabion_key_requests", help).with(&labels, load.requests);
+            let help = "Number of the key's requests that were refused because the master was busy";
+            scrape
+                .counter("gabion_key_refused_requests", help)
+                .with(&labels, load.refused);
+            let help = "Bytes of file data that the key has written";
+            scrape
+                .counter("gabion_key_written_bytes", help)
+                .with(&labels, load.written_bytes);
+            let help = "Bytes of file data that the key has opened for reading";
+            scrape
+                .counter("gabion_key_opened_bytes", help)
+                .with(&labels, load.opened_bytes);
+            let (help, time) = ("Time spent on the key's requests", Duration::from_micros(load.work_us));
+            scrape
+                .counter("gabion_key_work_seconds", help)
+                .seconds_with(&labels, time);
+            let (help, time) = (
+                "Time that the key's requests have waited for their turn",
+                Duration::from_micros(load.wait_us),
+            );
+            scrape
+                .counter("gabion_key_wait_seconds", help)
+                .seconds_with(&labels, time);
         }
     }
 }
