@@ -22,7 +22,6 @@ use super::memory::Memory;
 use super::operators::encryption;
 use super::operators::http::{MasterSource, count_leader_changes};
 use super::operators::{overview, tls};
-use super::paths::addresses::memory::Probes;
 use super::requests::listen;
 use super::shared::{Master, liveness_timeouts};
 use super::workers;
@@ -183,7 +182,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
     })
     .await
     .map_err(|cause| raft_error(&cause))?;
-    *memory.probes.lock() = Probes::new(monotonic());
+    memory.probes.lock().listening_since = monotonic();
     let master = Arc::new(Master {
         id: config.master_id(),
         keys,

@@ -112,21 +112,16 @@ impl Master {
     /// A redirect to the leader.
     pub(in crate::server) async fn disk_page(&self, after: Option<ServerId>) -> Result<Response, WireError> {
         let (rows, disks, now) = (self.server_rows().await?, &self.memory.servers.disks, monotonic());
-        let (mut page, mut bytes) = (Vec::new(), 0);
+        let (mut servers, mut bytes, mut more) = (Vec::new(), 0, false);
         for (server, row) in rows.list.iter().filter(|(id, row)| Some(*id) > after && !row.retired) {
             let shown = disks.shown(*server, row.name.clone(), row.incarnation, now);
             bytes += encode(&shown).len();
-            if bytes > PAGE_BYTES_MAX && !page.is_empty() {
-                return Ok(Response::DiskPage {
-                    servers: page,
-                    more: true,
-                });
+            more = bytes > PAGE_BYTES_MAX && !servers.is_empty();
+            if more {
+                break;
             }
-            page.push(shown);
+            servers.push(shown);
         }
-        Ok(Response::DiskPage {
-            servers: page,
-            more: false,
-        })
+        Ok(Response::DiskPage { servers, more })
     }
 }

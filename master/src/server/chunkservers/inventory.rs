@@ -124,7 +124,7 @@ impl Master {
         }
         let inventories = &self.memory.servers.inventories;
         inventories.unscanned.lock().insert(server);
-        let Ok(turn) = Arc::clone(&inventories.walks).try_acquire_owned() else {
+        let Ok(turn) = Arc::clone(&inventories.walks).try_lock_owned() else {
             return;
         };
         let (digests, raft) = (Arc::clone(&self.memory.replica_digests), self.raft.clone());

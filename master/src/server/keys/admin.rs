@@ -10,12 +10,12 @@ use gabion_protocol::process::wall_ms;
 
 use super::plan;
 use crate::server::operators::events::note_event;
+use crate::server::requests::query::refused;
 use crate::server::shared::{Master, read_many};
 use gabion_raft::store::state_db::View;
 use gabion_state::Command;
 use gabion_state::access::keys;
 use gabion_state::audit;
-use gabion_state::read::ReadError;
 
 /// Bytes of keys or audit records in one page. The rest of a message is left for one more key, or for the gaps.
 const PAGE_BYTES: usize = MESSAGE_BYTES_MAX / 2;
@@ -69,10 +69,7 @@ impl Master {
                 plan::resolved(view, &change).and_then(|change| Ok((plan::describe(view, &by, &change)?, change)));
             match planned {
                 Ok((plan, change)) => Ok((Command::ChangeKeys { by, change, event }, plan)),
-                Err(ReadError::Refused(refusal)) => {
-                    Err(refusal.to_wire(&Command::ChangeKeys { by, change, event }.cannot()))
-                }
-                Err(ReadError::Rows(error)) => Err(error.into()),
+                Err(error) => Err(refused(&Command::ChangeKeys { by, change, event }.cannot(), error)),
             }
         })
         .await?;

@@ -48,7 +48,7 @@ impl Master {
     ) -> Result<Response, WireError> {
         let (key, term) = (&peer.identity.holder(), self.leading()?.term);
         Ok(match request {
-            LockRequest::Scope => Response::LockScope(self.lock_scope().await?),
+            LockRequest::Scope => Response::LockScope(self.current_settings().await?.locks()),
             LockRequest::Listen { holder, waits } => self.older_poll(peer, polls::from_listen(holder, waits)).await?,
             LockRequest::Change(change) => Response::LockGranted(self.change_grant(term, key, change).await?),
             LockRequest::Probe(probe) => Response::LockConflict(self.probe_lock(term, key, probe).await?),

@@ -2,17 +2,11 @@
 
 use gabion_protocol::error::WireError;
 use gabion_protocol::health::{self, Finding};
-use gabion_protocol::locks::LockScope;
 
 use crate::server::shared::Master;
 use crate::settings::ClusterState;
 
 impl Master {
-    /// Returns the scope for a new mount.
-    pub(super) async fn lock_scope(&self) -> Result<LockScope, WireError> {
-        Ok(self.refresh_settings(self.view().await?).await?.locks())
-    }
-
     /// Returns the finding for an upgraded cluster whose operator has not chosen a scope yet.
     pub(in crate::server) async fn lock_scope_finding(&self) -> Result<Option<Finding>, WireError> {
         self.read_stale(|view| {

@@ -55,7 +55,7 @@ impl Master {
 
     async fn is_encrypted(&self) -> Result<bool, WireError> {
         // A master that has just started may not have applied the stored settings yet.
-        self.refresh_settings(self.view().await?).await?;
+        self.current_settings().await?;
         if !self.expects_encryption() {
             return Ok(false);
         }

@@ -80,6 +80,11 @@ impl Master {
         Ok(cluster)
     }
 
+    /// As [`Self::refresh_settings`], from the leader's current rows.
+    pub(in crate::server) async fn current_settings(&self) -> Result<ClusterState, WireError> {
+        self.refresh_settings(self.view().await?).await
+    }
+
     fn survey(&self, cluster: ClusterState) -> Survey {
         let peers = self.raft.peer_settings().into_iter();
         let peers = peers.filter_map(|(id, settings)| Some((id, settings?)));
@@ -92,7 +97,7 @@ impl Master {
     /// If there is no such setting; or a redirect to the leader.
     pub(super) async fn list_settings(&self, key: Option<&str>) -> Result<Response, WireError> {
         let only = key.map(settings::find).transpose()?;
-        let cluster = self.refresh_settings(self.view().await?).await?;
+        let cluster = self.current_settings().await?;
         let mut list = self.survey(cluster).list(only);
         let peers = self.raft.peer_settings().into_iter();
         list.warnings
@@ -114,7 +119,7 @@ impl Master {
         apply: bool,
     ) -> Result<Response, WireError> {
         let setting = settings::find(key)?;
-        let cluster = self.refresh_settings(self.view().await?).await?;
+        let cluster = self.current_settings().await?;
         let (change, update) = self.survey(cluster).plan(setting, value)?;
         let cannot = format!("cannot change {}", change.new.key);
         let event = note_event("OPERATOR_CHANGE", &describe(&change, value.is_none()), Some(operator));
@@ -125,7 +130,7 @@ impl Master {
         }
         if let Some((wanted, command)) = planned.filter(|_| apply) {
             self.propose(&command).await?;
-            let cluster = self.refresh_settings(self.view().await?).await?;
+            let cluster = self.current_settings().await?;
             if cluster.set.values.get(&change.new.key) != wanted.as_ref() {
                 // The client repeats the request, which is then validated against the other change.
                 let message = format!("{cannot} right now: another change was made at the same time");

@@ -72,7 +72,7 @@ impl Master {
     /// # Errors
     /// A redirect to the leader.
     pub(super) async fn tls_status(&self) -> Result<TlsStatus, WireError> {
-        let cluster = self.refresh_settings(self.view().await?).await?;
+        let cluster = self.current_settings().await?;
         Ok(TlsStatus {
             mode: cluster.tls().mode,
             old_servers: Vec::new(),
@@ -116,7 +116,7 @@ impl Master {
         force: bool,
         apply: bool,
     ) -> Result<Response, WireError> {
-        let version = self.refresh_settings(self.view().await?).await?.set.version;
+        let version = self.current_settings().await?.set.version;
         let status = self.tls_status().await?;
         if status.mode == mode {
             return Ok(Response::Tls(status));
@@ -130,7 +130,7 @@ impl Master {
             let event = note_event("OPERATOR_CHANGE", &text, Some(operator));
             let command = store(version, TLS_KEY, Some(mode.to_string()), event);
             self.propose(&command).await?;
-            if self.refresh_settings(self.view().await?).await?.tls().mode != mode {
+            if self.current_settings().await?.tls().mode != mode {
                 let message = format!("{cannot} right now: a setting was changed at the same time");
                 return Err(WireError::new(ErrorCode::Busy, message));
             }

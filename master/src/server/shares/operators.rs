@@ -31,7 +31,7 @@ impl Master {
         Ok(match request {
             ShareRequest::Top { depth } => ShareAnswer::Top(self.top(depth).await?),
             ShareRequest::Limits => {
-                let settings = self.refresh_settings(self.view().await?).await?.set;
+                let settings = self.current_settings().await?.set;
                 ShareAnswer::Limits(limits::stored(&settings.values).into_iter().collect())
             }
             ShareRequest::Limit { name, limit, apply } => {
@@ -54,7 +54,7 @@ impl Master {
             return Err(WireError::new(ErrorCode::InvalidArgument, message));
         }
         let cannot = format!("cannot limit key {name}");
-        let settings = self.refresh_settings(self.view().await?).await?.set;
+        let settings = self.current_settings().await?.set;
         let all = limits::stored(&settings.values);
         let old = all.get(name).copied().unwrap_or(KeyLimit::NONE);
         if old == KeyLimit::NONE && limit != old && all.len() >= LIMITED_KEYS_MAX {
@@ -67,7 +67,7 @@ impl Master {
             let text = format!("key {name}: {old} -> {limit}");
             let event = note_event("OPERATOR_CHANGE", &text, Some(operator));
             self.propose(&store(settings.version, &key, value, event)).await?;
-            self.refresh_settings(self.view().await?).await?;
+            self.current_settings().await?;
             if self.memory.shares.limits.lock().of(name) != limit {
                 let message = format!("{cannot} right now: a setting was changed at the same time");
                 return Err(WireError::new(ErrorCode::Busy, message));

@@ -186,8 +186,8 @@ async fn followers_keep_digests_only_in_a_large_cluster() {
         server.peer.once(&beat).await.unwrap();
         polling.pause().await;
     }
-    // A scan holds the only permit until it has stored its result.
-    drop(follower.memory.servers.inventories.walks.acquire().await);
+    // A scan holds the lock until it has stored its result.
+    drop(follower.memory.servers.inventories.walks.lock().await);
     assert!(!has_digests());
     register_numbered(&cluster, 0..1).await;
     let polling = Polling::until("the follower has the digests");

@@ -76,7 +76,7 @@ async fn begin(master: &Master, term: u64) -> Result<(), WireError> {
     master.cluster_level().await?;
     if read::trash_terms(&view)?.is_none() {
         tracing::info!(%cluster, "initialised the cluster metadata");
-        master.refresh_settings(master.view().await?).await?;
+        master.current_settings().await?;
     }
     let elected = format!("m{} was elected leader in term {term}", master.id);
     master.log_note("LEADER_ELECTED", &elected, None).await;

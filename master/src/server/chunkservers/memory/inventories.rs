@@ -8,33 +8,21 @@ use std::time::Duration;
 
 use gabion_protocol::ids::ServerId;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 use tracker::Tracker;
 
 /// The time within which a new leader gets two reports from every running chunkserver.
 const FIRST_REPORTS: Duration = Duration::from_secs(15);
 
 /// What a leader keeps in memory of the servers' inventories.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Inventories {
     pub(crate) servers: Mutex<BTreeMap<ServerId, Tracker>>,
     /// Allows one scan of a server's rows at a time: they are not urgent, and a new leader has other work.
-    pub(crate) walks: Arc<Semaphore>,
+    pub(crate) walks: Arc<tokio::sync::Mutex<()>>,
     /// The servers whose rows wait for their scan.
     pub(crate) unscanned: Arc<Mutex<BTreeSet<ServerId>>>,
     /// The last term in which this master has waited for reports, and the monotonic time at which it began to.
     waiting_since: Mutex<(u64, Duration)>,
-}
-
-impl Default for Inventories {
-    fn default() -> Self {
-        Self {
-            servers: Mutex::default(),
-            walks: Arc::new(Semaphore::new(1)),
-            unscanned: Arc::default(),
-            waiting_since: Mutex::default(),
-        }
-    }
 }
 
 impl Inventories {

@@ -120,14 +120,6 @@ pub(crate) struct Probes {
 }
 
 impl Probes {
-    /// Creates the empty results of a master that accepts connections from `now` on.
-    pub(crate) fn new(now: Duration) -> Self {
-        Self {
-            listening_since: now,
-            ..Self::default()
-        }
-    }
-
     /// Returns the chunkservers whose addresses count as unreachable.
     pub(crate) fn unreachable_servers(&self) -> BTreeSet<ServerId> {
         let failed = self.servers.iter().filter(|(_, history)| history.failure.is_some());

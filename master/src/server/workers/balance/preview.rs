@@ -1,9 +1,8 @@
 //! Shows an operator which replicas rebalancing would move.
 
-use std::collections::BTreeMap;
-
 use gabion_protocol::error::WireError;
 use gabion_protocol::messages::master::{BalancePlan, Response, ServerFill, ServerMoves};
+use indexmap::IndexMap;
 
 use super::input::BalanceInput;
 use crate::server::shared::{Master, read_many};
@@ -62,27 +61,25 @@ fn plan(rows: &dyn Rows, input: &BalanceInput) -> Result<BalancePlan, RowsError>
     let Some(mut balancer) = input.balancer(&mut BalanceTrigger::default(), levels, flows, NO_BUDGET) else {
         return Ok(plan);
     };
-    let (mut sweep, mut pairs) = (Sweep::default(), BTreeMap::new());
+    let (mut sweep, mut pairs) = (Sweep::default(), IndexMap::new());
     for _ in 0..(PLAN_ROUNDS * PLAN_SERVERS).div_ceil(PLAN_SERVERS.max(input.servers.list.len())) {
         let (moves, more) = sweep.round(rows, &mut balancer, input.heartbeats.now)?;
         for one in &moves {
             let length = read::chunk(rows, one.chunk)?.map_or(0, |chunk| chunk.length);
-            let at = *pairs.entry((one.from, one.to)).or_insert_with(|| {
-                plan.moves.push(ServerMoves {
-                    from: one.from,
-                    to: one.to,
-                    copies: 0,
-                    bytes: 0,
-                });
-                plan.moves.len() - 1
+            let pair = pairs.entry((one.from, one.to)).or_insert(ServerMoves {
+                from: one.from,
+                to: one.to,
+                copies: 0,
+                bytes: 0,
             });
-            plan.moves[at].copies += 1;
-            plan.moves[at].bytes += length;
+            pair.copies += 1;
+            pair.bytes += length;
         }
         plan.more = more;
         if !more || pairs.len() >= PLAN_PAIRS {
             break;
         }
     }
+    plan.moves = pairs.into_values().collect();
     Ok(plan)
 }
