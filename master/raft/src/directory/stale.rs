@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::join_all;
 use gabion_protocol::error::ErrorCode;
 
@@ -39,7 +38,7 @@ pub(crate) async fn check(
     peers.extend(applied.membership.nodes().map(|(id, node)| (*id, node.clone())));
     peers.remove(&links.local.id);
     let asked = peers.iter().map(|(id, node)| async move {
-        let answer = links.ask((*id, node), Purpose::Control, &Request::Acked, Bytes::new(), ASK);
+        let answer = links.ask((*id, node), Purpose::Control, &Request::Acked, ASK);
         match answer.await {
             Ok(Response::Acked { voted, matched }) => {
                 let voted = voted.map(Into::into);

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use futures_util::future::join_all;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::ids::MasterId;
@@ -55,7 +54,7 @@ impl RaftHandle {
             if *id == self.id() {
                 return Some((MasterId(*id), links.own_program()));
             }
-            let answer = links.ask((*id, node), Purpose::Control, &Request::Program, Bytes::new(), deadline);
+            let answer = links.ask((*id, node), Purpose::Control, &Request::Program, deadline);
             let program = match timeout(deadline, answer).await {
                 Ok(Ok(Response::Program(program))) => program,
                 _ => Program::from_level(links.last_level(*id)?),

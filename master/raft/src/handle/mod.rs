@@ -18,7 +18,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use futures_util::future::join_all;
 use gabion_protocol::batcher::Batcher;
 use gabion_protocol::error::WireError;
@@ -420,10 +419,7 @@ impl RaftHandle {
         let voters = members.voter_ids().filter(|id| *id != self.id());
         let asked = voters.filter_map(|id| Some((id, members.get_node(&id)?.clone())));
         let asked = asked.map(|(id, node)| async move {
-            let answer = self
-                .0
-                .links
-                .ask((id, &node), Purpose::Control, request, Bytes::new(), deadline);
+            let answer = self.0.links.ask((id, &node), Purpose::Control, request, deadline);
             (id, answer.await)
         });
         join_all(asked).await

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::health::Overview;
 use tokio::sync::mpsc;
@@ -38,13 +37,10 @@ impl RaftHandle {
     /// If it does not answer within `deadline`, or does not lead any more.
     pub async fn overview_of(&self, (id, node): KnownLeader, deadline: Duration) -> Result<Overview, WireError> {
         // It can be large, so it shares the connection of snapshots, which a follower does not use, and delays no vote.
-        let asked = self.0.links.ask(
-            (id, &node),
-            Purpose::Snapshot,
-            &Request::Overview,
-            Bytes::new(),
-            deadline,
-        );
+        let asked = self
+            .0
+            .links
+            .ask((id, &node), Purpose::Snapshot, &Request::Overview, deadline);
         match asked.await? {
             Response::Overview(overview) => Ok(*overview),
             _ => Err(WireError::new(

@@ -309,7 +309,7 @@ impl PeerConnections {
         }
     }
 
-    /// Sends `request` with `payload` to a peer and returns its response.
+    /// Sends `request` to a peer and returns its response.
     ///
     /// # Errors
     /// `Timeout` if no response came within `deadline`, which is extended on a long link; the error with which the peer
@@ -319,10 +319,9 @@ impl PeerConnections {
         peer: (u64, &MasterNode),
         purpose: Purpose,
         request: &Request,
-        payload: Bytes,
         deadline: Duration,
     ) -> Result<Response, WireError> {
-        let answered = self.exchange(peer, purpose, request, payload, deadline).await;
+        let answered = self.exchange(peer, purpose, request, Bytes::new(), deadline).await;
         answered.map(|(_, response)| response)
     }
 
@@ -361,8 +360,8 @@ impl PeerConnections {
         self.peers.level(peer)
     }
 
-    /// Sends a request and returns the response with the connection on which it came.
-    async fn exchange(
+    /// As [`Self::ask`], with a payload. Also returns the connection on which the response came.
+    pub(crate) async fn exchange(
         self: &Arc<Self>,
         (target, node): (u64, &MasterNode),
         purpose: Purpose,

@@ -123,7 +123,7 @@ impl Client {
             _ => option.soft_ttl(),
         };
         let to = (self.target, &self.node);
-        let result = self.links.ask(to, purpose, &request, payload, deadline).await;
+        let result = self.links.exchange(to, purpose, &request, payload, deadline).await;
         match &result {
             Ok(_) => self.silent = 0,
             Err(_) => self.silent += 1,
@@ -133,7 +133,7 @@ impl Client {
             self.links.give_up(self.target, purpose);
             self.silent = 0;
         }
-        result.map_err(|error| as_rpc_error(&error))
+        Ok(result.map_err(|error| as_rpc_error(&error))?.1)
     }
 
     /// Asks the peer for its vote, and records a vote that it gave.

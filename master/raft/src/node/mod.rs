@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use bytes::Bytes;
 use gabion_protocol::config::Span;
 use gabion_protocol::ids::{ClusterId, Incarnation};
 use gabion_protocol::net::TlsPolicy;
@@ -570,7 +569,7 @@ async fn ask_whether_new(links: &Arc<PeerConnections>, members: &BTreeMap<u64, M
     let mut silent = None;
     for (other, node) in members.iter().filter(|(id, _)| **id != links.local.id) {
         let peer = (*other, node);
-        let asked = links.ask(peer, Purpose::Control, &Request::Status, Bytes::new(), BOOTSTRAP_ASK);
+        let asked = links.ask(peer, Purpose::Control, &Request::Status, BOOTSTRAP_ASK);
         match asked.await {
             Ok(Response::Status { pristine: true, .. }) => {}
             Ok(Response::Status { pristine: false, .. }) => return Everyone::Exists(*other),

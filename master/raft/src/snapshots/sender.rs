@@ -57,7 +57,7 @@ pub(crate) async fn send(
         files: files.clone(),
     };
     let purpose = Purpose::Snapshot;
-    let have = match links.ask(to, purpose, &offer, Bytes::new(), WHOLE_TIMEOUT).await? {
+    let have = match links.ask(to, purpose, &offer, WHOLE_TIMEOUT).await? {
         Response::Have(have) if have.len() == files.len() => have,
         other => return Err(unexpected(&other)),
     };
@@ -79,7 +79,7 @@ pub(crate) async fn send(
                 offset,
                 crc: crc32fast::hash(&part),
             };
-            match links.ask(to, purpose, &request, part, PART_TIMEOUT).await? {
+            match links.exchange(to, purpose, &request, part, PART_TIMEOUT).await?.1 {
                 Response::PartStored => offset += len as u64,
                 other => return Err(unexpected(&other)),
             }
@@ -93,7 +93,7 @@ pub(crate) async fn send(
         vote: vote.into(),
         last,
     };
-    match links.ask(to, purpose, &install, Bytes::new(), WHOLE_TIMEOUT).await? {
+    match links.ask(to, purpose, &install, WHOLE_TIMEOUT).await? {
         Response::Installed { vote } => Ok(vote.into()),
         other => Err(unexpected(&other)),
     }

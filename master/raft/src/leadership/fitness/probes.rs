@@ -6,7 +6,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::{join_all, join3};
 use gabion_protocol::net::names_loopback;
@@ -74,13 +73,7 @@ async fn fetch_reports(raft: &Raft, links: &Arc<PeerConnections>, peer: (u64, &M
         let leads = raft.metrics().borrow_watched().current_leader == Some(links.local.id);
         if leads && links.last_level(peer.0).is_some() {
             let asked = monotonic();
-            let answer = links.ask(
-                peer,
-                Purpose::Heartbeat,
-                &Request::NetworkReport,
-                Bytes::new(),
-                ANSWER_MAX,
-            );
+            let answer = links.ask(peer, Purpose::Heartbeat, &Request::NetworkReport, ANSWER_MAX);
             if let Ok(Response::NetworkReport(report)) = answer.await {
                 links.survey.lock().reports.insert(peer.0, (asked, report));
             }

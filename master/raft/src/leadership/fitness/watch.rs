@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
-use bytes::Bytes;
 use futures_util::future::join_all;
 use gabion_protocol::net::names_loopback;
 use gabion_protocol::paths::{Fault, Link, PathMonitor};
@@ -114,13 +113,7 @@ impl RaftHandle {
         let (request, mut asked) = (Request::TryAddress(address.to_owned()), Vec::new());
         for (id, node) in members.nodes() {
             if *id != self.id() && links.last_level(*id).is_some() {
-                asked.push(links.ask(
-                    (*id, node),
-                    Purpose::SecondOpinion,
-                    &request,
-                    Bytes::new(),
-                    2 * CONNECT_TIME,
-                ));
+                asked.push(links.ask((*id, node), Purpose::SecondOpinion, &request, 2 * CONNECT_TIME));
             }
         }
         if asked.is_empty() || names_loopback(address) {

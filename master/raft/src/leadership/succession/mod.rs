@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use gabion_protocol::config::Span;
@@ -222,14 +221,7 @@ impl Succession {
             .voter_ids()
             .filter(|other| ![id, leader.node_id].contains(other));
         let asked = others.filter_map(|other| Some((other, members.get_node(&other)?)));
-        let ask = |peer| async move {
-            (
-                peer,
-                links
-                    .ask(peer, Purpose::Control, request, Bytes::new(), POLL_TIMEOUT)
-                    .await,
-            )
-        };
+        let ask = |peer| async move { (peer, links.ask(peer, Purpose::Control, request, POLL_TIMEOUT).await) };
         let mut answers: FuturesUnordered<_> = asked.map(ask).collect();
         let mut willing = vec![id];
         while let Some(((other, _), answer)) = answers.next().await {

@@ -10,6 +10,7 @@ use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
+use bytes::Bytes;
 use futures_util::FutureExt as _;
 use gabion_protocol::ids::StateTime;
 use gabion_protocol::keys::Key;
