@@ -240,10 +240,7 @@ fn read_value<T>(
         missing: name,
     })?;
     let text = String::from_utf8_lossy(&bytes);
-    let damaged = || StoreError::Damaged {
-        path: file.clone(),
-        why: format!("{text:?} is {what}"),
-    };
+    let damaged = || StoreError::damaged(&file, format!("{text:?} is {what}"));
     Ok(parse(text.trim_end()).ok_or_else(damaged)?)
 }
 

@@ -73,10 +73,7 @@ impl Peers {
         let mut state = State::default();
         if let Some(bytes) = durable::read_file(&path)? {
             let text = String::from_utf8_lossy(&bytes).into_owned();
-            state.seen = parse(&text).ok_or_else(|| StoreError::Damaged {
-                path: path.clone(),
-                why: "it is not a valid list of peers".to_owned(),
-            })?;
+            state.seen = parse(&text).ok_or_else(|| StoreError::damaged(&path, "it is not a valid list of peers"))?;
             state.enforced = true;
         }
         Ok(Self {

@@ -89,7 +89,6 @@ pub(crate) struct Node {
     /// The last term in which this master began to hand its leadership over, 0 for none. In that term its lease proves
     /// nothing.
     pub(crate) handing_over: AtomicU64,
-    pub(crate) boot: u64,
     pub(crate) space: Arc<Space>,
     pub(crate) fleet: Arc<FleetMonitor>,
     /// Weak, because it holds the log, which must close when Raft stops.
@@ -157,7 +156,7 @@ impl RaftHandle {
     /// How often this master was started, this start included.
     #[must_use]
     pub fn boot(&self) -> u64 {
-        self.0.boot
+        self.0.links.local.boot
     }
 
     /// Returns a copy of openraft's current metrics.

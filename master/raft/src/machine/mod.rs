@@ -411,7 +411,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let inner = Arc::clone(&self.inner);
         disk_work(move || {
             // Checked before anything is replaced: a newer program must be able to continue from the old rows.
-            let checked = inner.machine.check(&inner.snapshots.rows(&snapshot)?);
+            let checked = inner.machine.check(&inner.snapshots.open_copy(snapshot.path())?);
             let checked = checked.map_err(|error| Failure::of_rows("install a snapshot", &error));
             checked.inspect_err(|failure| inner.fail(failure))?;
             // The snapshot first: after a crash in between, rows behind a snapshot are replaced by it at the start,

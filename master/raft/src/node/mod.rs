@@ -424,7 +424,6 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
         proposals: Arc::default(),
         handing_over: AtomicU64::new(0),
         changing: tokio::sync::Mutex::default(),
-        boot: directory.boot(),
         space: Arc::clone(directory.space()),
         fleet: options.fleet,
         succession: Arc::downgrade(&succession),

@@ -186,10 +186,7 @@ pub fn stored_oldest(dir: &Path) -> Result<u32, StoreError> {
     let number = number.and_then(|number| number.parse().ok());
     number
         .filter(|number| *number > FIRST_ROOT)
-        .ok_or_else(|| StoreError::Damaged {
-            path,
-            why: "it does not say which root keys are retired".to_owned(),
-        })
+        .ok_or_else(|| StoreError::damaged(path, "it does not say which root keys are retired"))
 }
 
 /// Records durably in the master's directory `dir` that the root keys before `oldest` are retired.

@@ -194,11 +194,6 @@ impl Snapshots {
         self.current.lock().clone()
     }
 
-    /// Opens the rows that `snapshot` contains, read-only.
-    pub(crate) fn rows(&self, snapshot: &SnapshotDir) -> Result<StateDb, StoreError> {
-        self.open_copy(&snapshot.path)
-    }
-
     /// Opens the copy of the rows in `path`, read-only.
     pub(crate) fn open_copy(&self, path: &Path) -> Result<StateDb, StoreError> {
         StateDb::open_read_only(path, &self.memory)
