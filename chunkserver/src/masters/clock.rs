@@ -6,7 +6,7 @@ use gabion_protocol::StateTime;
 use gabion_protocol::limits::TOKEN_MS;
 use gabion_protocol::process::boottime;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::watch;
 
 /// If the leader has not answered for this long, which is several heartbeats, it counts as gone.
 const SILENCE: Duration = Duration::from_secs(2);
@@ -15,10 +15,9 @@ const SILENCE: Duration = Duration::from_secs(2);
 /// that.
 #[derive(Debug, Default)]
 pub struct StateClock {
-    last_state_time: Mutex<Option<(StateTime, Duration)>>,
+    last_state_time: watch::Sender<Option<(StateTime, Duration)>>,
     /// When the leader last sent the time.
     leader_heard: Mutex<Option<Duration>>,
-    advanced: Notify,
 }
 
 impl StateClock {
@@ -29,7 +28,7 @@ impl StateClock {
     }
 
     fn at(&self, local: Duration) -> Option<StateTime> {
-        let (said, at) = (*self.last_state_time.lock())?;
+        let (said, at) = (*self.last_state_time.borrow())?;
         let elapsed = u64::try_from(local.saturating_sub(at).as_millis()).unwrap_or(u64::MAX);
         Some(said.plus(elapsed))
     }
@@ -41,7 +40,7 @@ impl StateClock {
     }
 
     fn at_for_readers(&self, local: Duration) -> Option<StateTime> {
-        let (said, at) = (*self.last_state_time.lock())?;
+        let (said, at) = (*self.last_state_time.borrow())?;
         let silent = local.saturating_sub(at);
         let stood_still = silent.saturating_sub(SILENCE).min(Duration::from_millis(TOKEN_MS));
         let elapsed = u64::try_from((silent - stood_still).as_millis()).unwrap_or(u64::MAX);
@@ -62,8 +61,7 @@ impl StateClock {
         }
         let has_no_leader = leader_heard.is_none_or(|heard| local.saturating_sub(heard) > SILENCE);
         if from_leader || (has_no_leader && estimate.is_none_or(|estimate| said > estimate)) {
-            *self.last_state_time.lock() = Some((said, local));
-            self.advanced.notify_waiters();
+            self.last_state_time.send_replace(Some((said, local)));
         }
     }
 
@@ -76,13 +74,7 @@ impl StateClock {
 
     /// Waits until a master has sent the time.
     pub(super) async fn known(&self) {
-        loop {
-            let advanced = self.advanced.notified();
-            if self.now().is_some() {
-                return;
-            }
-            advanced.await;
-        }
+        let _ = self.last_state_time.subscribe().wait_for(Option::is_some).await;
     }
 }
 

@@ -152,25 +152,19 @@ impl RepairContext {
         tracing::warn!(%chunk, %replica, why, "cannot create replica");
         Some(OrderResult::ReplicationFailed { chunk, replica, why })
     }
-}
 
-/// Returns the replica of `order`, whose chunk was written at `file_offset` of the file `owner`.
-pub(super) fn new_replica(
-    context: &RepairContext,
-    order: &ReplicateOrder,
-    owner: Ino,
-    file_offset: u64,
-    hint: Hint,
-) -> NewChunk {
-    NewChunk {
-        chunk: order.chunk,
-        generation: order.generation,
-        replica: order.replica,
-        owner,
-        file_offset,
-        bytes_max: order.length,
-        hint,
-        class: context.class,
+    /// Returns the replica of `order`, whose chunk was written at `file_offset` of the file `owner`.
+    pub(super) fn new_replica(&self, order: &ReplicateOrder, owner: Ino, file_offset: u64, hint: Hint) -> NewChunk {
+        NewChunk {
+            chunk: order.chunk,
+            generation: order.generation,
+            replica: order.replica,
+            owner,
+            file_offset,
+            bytes_max: order.length,
+            hint,
+            class: self.class,
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use gabion_protocol::limits::CHUNK_BYTES_MAX;
 use gabion_protocol::messages::master::{ReplicaSource, ReplicateOrder};
 
 use super::blocks::AnySource;
-use super::context::{RepairContext, new_replica};
+use super::context::RepairContext;
 use super::orders::Latest;
 use super::rebuild;
 use super::source::{Attempts, Source};
@@ -62,7 +62,7 @@ pub(super) async fn run(
             continue;
         };
         let new = match source.describe().await {
-            Ok((owner, file_offset, hint)) => new_replica(context, order, owner, file_offset, hint),
+            Ok((owner, file_offset, hint)) => context.new_replica(order, owner, file_offset, hint),
             Err(failure) => {
                 attempts.failed(source, failure)?;
                 continue;

@@ -8,7 +8,7 @@ use std::ops::Range;
 use futures_util::future::BoxFuture;
 use gabion_protocol::messages::master::ReplicateOrder;
 
-use super::context::{PacketSource, RepairContext, new_replica};
+use super::context::{PacketSource, RepairContext};
 use super::parity::{DataShards, Parity};
 use crate::erasure::{Decoder, Purpose};
 use crate::sources::Failure;
@@ -32,7 +32,7 @@ pub(super) async fn run(context: &RepairContext, order: &ReplicateOrder) -> Resu
         }
         None => place.written.clone(),
     };
-    let new = new_replica(context, order, record.owner, record.file_offset, hint);
+    let new = context.new_replica(order, record.owner, record.file_offset, hint);
     if index.is_some_and(|index| decoder.layout().is_parity(index)) {
         let mut parity = Parity::new(context, priority, &place, &mut decoder);
         context.create(priority, new, known, &mut parity).await?;
