@@ -3,7 +3,7 @@
 //! measured as well.
 
 use anyhow::{Result, ensure};
-use gabion_client::{Client, Config, FsPath};
+use gabion_client::{Client, Config, CreateOptions, FsPath};
 use gabion_protocol::config::Size;
 
 use crate::rates::{self, Rates};
@@ -37,7 +37,9 @@ pub(crate) async fn run(client: &Client, arguments: &Append) -> Result<Vec<Rates
     );
     let fdatasync = crate::meta::fdatasync(&arguments.dir)?;
     let path = crate::files::own_path("append")?;
-    client.create_empty(&path, crate::data::with_parents()).await?;
+    client
+        .create_empty(&path, CreateOptions::default().parents(true))
+        .await?;
     let steps = steps(&path, arguments).await;
     client.delete(&path).await?;
     Ok([vec![fdatasync], steps?].concat())

@@ -186,10 +186,7 @@ impl<'a> Bench<'a> {
         self.prepare_write()?;
         let uploads = self.tasks(|stream| {
             let (client, source) = (client.clone(), self.source.clone());
-            let options = CreateOptions {
-                replace: true,
-                ..with_parents()
-            };
+            let options = CreateOptions::default().parents(true).replace(true);
             async move { upload(&client, &source, &remote(stream)?, options).await }
         });
         uploads.await
@@ -300,14 +297,6 @@ pub(crate) fn random(seed: u64) -> impl FnMut() -> u64 {
         state ^= state >> 7;
         state ^= state << 17;
         state
-    }
-}
-
-/// Returns the options of a new file whose directories are created with it.
-pub(crate) fn with_parents() -> CreateOptions {
-    CreateOptions {
-        parents: true,
-        ..CreateOptions::default()
     }
 }
 

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use futures_util::future::try_join_all;
-use gabion_client::{Client, Config, FsPath};
+use gabion_client::{Client, Config, CreateOptions, FsPath};
 use gabion_protocol::config::Size;
 use gabion_protocol::erasure::Scheme;
 use walkdir::WalkDir;
@@ -164,7 +164,7 @@ impl Run<'_> {
     /// Uploads the source into a directory of its own.
     async fn upload(&self, directory: &str) -> Result<FsPath> {
         let path = self.top.join(directory)?.join("file")?;
-        data::upload(self.client, &self.source, &path, data::with_parents()).await?;
+        data::upload(self.client, &self.source, &path, CreateOptions::default().parents(true)).await?;
         Ok(path)
     }
 

@@ -44,10 +44,7 @@ pub(crate) async fn put(client: &Client, path: &FsPath, content: &[u8]) -> Resul
     if content.is_empty() {
         return Ok(client.create_empty(path, CreateOptions::default()).await.map(drop)?);
     }
-    let options = CreateOptions {
-        length_hint: Some(content.len() as u64),
-        ..CreateOptions::default()
-    };
+    let options = CreateOptions::default().length_hint(content.len() as u64);
     let mut writer = client.create(path, options).await?;
     writer.write(content).await?;
     Ok(writer.finish().await.map(drop)?)

@@ -88,7 +88,7 @@ async fn measure(client: &Client, arguments: &RepairArguments, top: &FsPath, scr
     let path = top.join("stored")?;
     let options = CreateOptions {
         replicas: Some(arguments.replicas),
-        ..data::with_parents()
+        ..CreateOptions::default().parents(true)
     };
     data::upload(client, &source, &path, options).await?;
     let nodes = Nodes::new(&arguments.cluster, script);

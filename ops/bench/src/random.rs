@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use gabion_client::{Client, FileReader, FsPath};
+use gabion_client::{Client, CreateOptions, FileReader, FsPath};
 use gabion_protocol::config::Size;
 
 use crate::data;
@@ -67,7 +67,7 @@ pub(crate) async fn run(client: &Client, arguments: &Random) -> Result<Vec<Row>>
     let scratch = data::Scratch::new(&arguments.dir)?;
     let source = scratch.make_source(size)?;
     let path = crate::files::own_path("random")?;
-    data::upload(client, &source, &path, data::with_parents()).await?;
+    data::upload(client, &source, &path, CreateOptions::default().parents(true)).await?;
     let rows = rounds(client, arguments, &source, &path).await;
     client.delete(&path).await?;
     rows

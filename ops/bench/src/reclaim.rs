@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use gabion_client::terminal::Columns;
-use gabion_client::{Client, Config, FsPath};
+use gabion_client::{Client, Config, CreateOptions, FsPath};
 
 use crate::beside::{self, Load, LoadArguments, READ_BYTES_MAX};
 use crate::files::{self, in_directory};
-use crate::{data, rates};
+use crate::rates;
 
 /// What is measured.
 #[derive(Debug, Clone, clap::Args)]
@@ -82,7 +82,7 @@ pub(crate) async fn run(client: &Client, arguments: &Reclaim) -> Result<Reclaime
 
 async fn measure(client: &Client, arguments: &Reclaim, top: &FsPath) -> Result<Reclaimed> {
     let (read, tree) = (top.join("read")?, top.join("tree")?);
-    let mut file = client.create(&read, data::with_parents()).await?;
+    let mut file = client.create(&read, CreateOptions::default().parents(true)).await?;
     let piece = vec![9; 1 << 20];
     for _ in 0..READ_BYTES_MAX / piece.len() as u64 {
         file.write(&piece).await?;

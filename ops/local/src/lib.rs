@@ -47,13 +47,7 @@ pub fn main() -> ExitCode {
     let ended = runtime
         .map_err(|error| Failure::local("start", "the async runtime", &error))
         .and_then(|runtime| runtime.block_on(Box::pin(run(arguments))));
-    match ended {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => {
-            show::failure(&failure);
-            ExitCode::from(failure.exit_code())
-        }
-    }
+    ExitCode::from(ended.err().map_or(0, Failure::print))
 }
 
 async fn run(arguments: Arguments) -> Result<(), Failure> {

@@ -49,7 +49,7 @@ impl Figure {
 #[derive(Debug)]
 pub(super) struct Figures {
     scenario: Scenario,
-    list: Vec<Figure>,
+    pub(super) list: Vec<Figure>,
 }
 
 impl Figures {
@@ -91,15 +91,6 @@ impl Figures {
         for figure in &mut self.list {
             figure.is_inconclusive = late > LATENESS_MS_MAX;
         }
-    }
-
-    /// Returns the results so far as a table.
-    pub(super) fn draft(&self) -> String {
-        table(&self.list)
-    }
-
-    pub(super) fn into_list(self) -> Vec<Figure> {
-        self.list
     }
 }
 
@@ -146,7 +137,7 @@ mod tests {
             figures.add_at_least("", 2.0, 3.0);
             figures.add_at_most("", None, 2.0);
             figures.judge_timers(&[late_ms]);
-            Vec::from_iter(figures.into_list().iter().map(Figure::verdict))
+            Vec::from_iter(figures.list.iter().map(Figure::verdict))
         };
         assert_eq!(verdicts(100.0), ["met", "missed", "missed", ""]);
         assert_eq!(verdicts(101.0), ["inconclusive", "inconclusive", "inconclusive", ""]);

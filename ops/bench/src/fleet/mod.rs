@@ -72,13 +72,13 @@ pub(crate) async fn run(options: &Fleet) -> Result<Vec<Figure>> {
             // The check can take longer than the scenario.
             note(format_args!(
                 "{}comparing the replicas with the masters' rows",
-                figures.draft()
+                table(&figures.list)
             ));
             audit::run(&cluster, &mut figures).await?;
             cluster.stop().await
         };
         let result = Box::pin(measured).await;
-        all.extend(figures.into_list());
+        all.extend(figures.list);
         if let Err(error) = result {
             // The earlier scenarios may have taken hours.
             if !all.is_empty() {

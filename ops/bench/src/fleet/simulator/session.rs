@@ -304,46 +304,44 @@ impl Session<'_> {
             sent[report] = if is_due { Some(Instant::now()) } else { sent[report] };
             is_due
         });
-        let has_traffic = written.replace(state.written_bytes) != Some(state.written_bytes);
-        let scrub = scrub.then(|| ScrubReport {
-            server,
-            incarnation,
-            last_request_done: 0,
-            progress: ScrubProgress::default(),
-        });
-        let addresses = addresses.then(|| AddressReport {
-            server,
-            incarnation,
-            address: self.server.address.clone(),
-            masters: self.simulator.masters.to_vec(),
-        });
-        let disks = disks.then(|| DiskReport {
-            server,
-            incarnation,
-            disks: state.disks(self.simulator.chunk_bytes),
-            leaving: Vec::new(),
-        });
-        let traffic = has_traffic.then(|| TrafficReport {
-            server,
-            incarnation,
-            read_bytes: 0,
-            written_bytes: state.written_bytes,
-        });
-        let reports = [
-            scrub.map(ChunkserverCall::ScrubReport).map(Call::Chunkserver),
-            addresses
-                .map(Box::new)
-                .map(ChunkserverCall::Addresses)
-                .map(Call::Chunkserver),
-            disks.map(Box::new).map(ChunkserverCall::Disks).map(Call::Chunkserver),
-            traffic.map(ChunkserverCall::Traffic).map(Call::Chunkserver),
-            revocations.then(|| {
-                Call::Chunkserver(ChunkserverCall::Revocations(RevocationReport::Check(
-                    RevocationList::default().mac,
-                )))
-            }),
-        ];
-        reports.into_iter().flatten().collect()
+        let mut due = Vec::new();
+        if scrub {
+            due.push(ChunkserverCall::ScrubReport(ScrubReport {
+                server,
+                incarnation,
+                last_request_done: 0,
+                progress: ScrubProgress::default(),
+            }));
+        }
+        if addresses {
+            due.push(ChunkserverCall::Addresses(Box::new(AddressReport {
+                server,
+                incarnation,
+                address: self.server.address.clone(),
+                masters: self.simulator.masters.to_vec(),
+            })));
+        }
+        if disks {
+            due.push(ChunkserverCall::Disks(Box::new(DiskReport {
+                server,
+                incarnation,
+                disks: state.disks(self.simulator.chunk_bytes),
+                leaving: Vec::new(),
+            })));
+        }
+        if written.replace(state.written_bytes) != Some(state.written_bytes) {
+            due.push(ChunkserverCall::Traffic(TrafficReport {
+                server,
+                incarnation,
+                read_bytes: 0,
+                written_bytes: state.written_bytes,
+            }));
+        }
+        if revocations {
+            let check = RevocationReport::Check(RevocationList::default().mac);
+            due.push(ChunkserverCall::Revocations(check));
+        }
+        due.into_iter().map(Call::Chunkserver).collect()
     }
 
     /// Sends the digests from the bucket `next` on, or all of them the first time. Then it sends the lists that the leader asks for,
