@@ -30,22 +30,12 @@ pub(crate) async fn run(common: &Common, command: Keys) -> Result<(), Failure> {
     let keys = KeyStore::new(client, root.as_ref().map_or(&common.root, |(path, _)| path))?;
     let mut output = Output::stdout();
     let mut show = |name: &str, key: &AccessKey, print: &Print| {
-        let settings = ClientSettings {
-            endpoint: &print.endpoint,
-            region: common.region_name(),
-            name,
-            secret: &key.secret,
-        };
         if command.json {
             let mut object = describe(name, key);
             object["secret_access_key"] = key.secret.as_str().into();
             return output.object(Format::Json, &object);
         }
-        output.line(&if print.env {
-            settings.variables()
-        } else {
-            settings.all()
-        })
+        output.line(&client_settings(name, &key.secret, common.region_name(), print))
     };
     match command.verb {
         KeysVerb::Add {
@@ -165,46 +155,19 @@ fn describe(name: &str, key: &AccessKey) -> Value {
     object
 }
 
-/// Escapes `text` for a shell, which reads it between single quotes.
-fn in_single_quotes(text: &str) -> String {
-    text.replace('\'', r"'\''")
-}
-
-/// What an S3 client must be told.
-struct ClientSettings<'a> {
-    endpoint: &'a str,
-    region: &'a str,
-    name: &'a str,
-    secret: &'a str,
-}
-
-impl ClientSettings<'_> {
-    /// Returns commands for a shell that set the variables of AWS's tools.
-    fn variables(&self) -> String {
-        let Self {
-            endpoint,
-            region,
-            name,
-            secret,
-        } = self;
-        let secret = in_single_quotes(secret);
-        format!(
-            "export AWS_ENDPOINT_URL='{endpoint}' AWS_REGION={region} AWS_DEFAULT_REGION={region}
-export AWS_ACCESS_KEY_ID={name} AWS_SECRET_ACCESS_KEY='{secret}'"
-        )
+/// Returns what an S3 client must be told: only the variables of AWS's tools, or also what to paste for rclone and boto3.
+fn client_settings(name: &str, secret: &str, region: &str, Print { endpoint, env }: &Print) -> String {
+    // It stands in single quotes.
+    let (for_shell, for_python) = (secret.replace('\'', r"'\''"), Value::from(secret));
+    let variables = format!(
+        "export AWS_ENDPOINT_URL='{endpoint}' AWS_REGION={region} AWS_DEFAULT_REGION={region}
+export AWS_ACCESS_KEY_ID={name} AWS_SECRET_ACCESS_KEY='{for_shell}'"
+    );
+    if *env {
+        return variables;
     }
-
-    /// Returns the key, and what to paste for aws, rclone and boto3.
-    fn all(&self) -> String {
-        let Self {
-            endpoint,
-            region,
-            name,
-            secret,
-        } = self;
-        let (variables, for_shell, for_python) = (self.variables(), in_single_quotes(secret), Value::from(*secret));
-        format!(
-            r#"Access key:  {name}
+    format!(
+        r#"Access key:  {name}
 Secret key:  {secret}
 
 # aws, and most other tools (from version 2.13 on, aws needs no --endpoint-url)
@@ -221,6 +184,5 @@ import boto3, botocore.config
 s3 = boto3.client("s3", endpoint_url="{endpoint}", region_name="{region}",
     aws_access_key_id="{name}", aws_secret_access_key={for_python},
     config=botocore.config.Config(signature_version="s3v4"))"#
-        )
-    }
+    )
 }

@@ -96,9 +96,9 @@ pub(crate) async fn run(common: &Common, serve: Serve, stop: BoxFuture<'_, io::R
         trusted_proxies: serve.trusted_proxy,
         gatekeeper: Gatekeeper::new(budget.requests, config.wait),
         spent: Mutex::default(),
-        retry_time: serve.client_timeout.0,
+        client_timeout: serve.client_timeout.0,
     };
-    let (server, port) = server::prepare(dispatcher, tls, serve.client_timeout.0, budget.connections);
+    let (server, port) = server::prepare(dispatcher, tls, budget.connections);
     gabion_protocol::service::notify_ready();
     let stopped = server.run(listener, port, stop).await;
     stopped.map_err(|error| Failure::local("listen for", "signals", &error))

@@ -96,7 +96,7 @@ impl Element {
 
     /// Returns the text of the child `name` without the spaces around it, unless that is missing or empty.
     pub(crate) fn word<'a>(&'a self, name: &'a str) -> S3Result<Option<&'a str>> {
-        let text = self.optional(name)?.map(Self::text).transpose()?;
+        let text = self.optional_text(name)?;
         Ok(text.map(str::trim_ascii).filter(|text| !text.is_empty()))
     }
 

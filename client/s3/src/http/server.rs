@@ -26,18 +26,13 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(20);
 const HEADERS_MAX: usize = 1000;
 
 /// Returns the HTTP server of a gateway, and the handler of its requests.
-pub(crate) fn prepare(
-    dispatcher: Dispatcher,
-    tls: Option<Acceptor>,
-    client_timeout: Duration,
-    connections_max: usize,
-) -> (Server, Arc<Port>) {
+pub(crate) fn prepare(dispatcher: Dispatcher, tls: Option<Acceptor>, connections_max: usize) -> (Server, Arc<Port>) {
+    let client_timeout = dispatcher.client_timeout;
     let mut http = http1::Builder::new();
     http.max_headers(HEADERS_MAX).max_buf_size(CONNECTION_BYTES);
     let port = Port {
         dispatcher,
         requires_tls: tls.is_some(),
-        client_timeout,
     };
     let server = Server {
         http,
@@ -55,7 +50,6 @@ pub(crate) fn prepare(
 pub(crate) struct Port {
     dispatcher: Dispatcher,
     requires_tls: bool,
-    client_timeout: Duration,
 }
 
 impl Handler for Port {
@@ -152,7 +146,7 @@ impl Port {
             let settings = state.settings.get().cloned().unwrap_or_default();
             return settings.cors.preflight(&head.headers).map(response::with_headers);
         }
-        let body = request::guard_body(body, self.client_timeout, Arc::clone(state));
+        let body = request::guard_body(body, self.dispatcher.client_timeout, Arc::clone(state));
         self.dispatcher.call(head, body, Arc::clone(state)).await
     }
 }

@@ -247,7 +247,7 @@ pub(crate) fn length(object: &Metadata) -> u64 {
 
 /// Returns a time in whole seconds, so that listings, headers and conditions agree.
 pub(crate) fn timestamp(ms_since_1970: i64) -> Timestamp {
-    (SystemTime::UNIX_EPOCH + whole_seconds(ms_since_1970)).into()
+    (SystemTime::UNIX_EPOCH + Duration::from_secs(ms_since_1970.clamp(0, TIME_MS_MAX) as u64 / 1000)).into()
 }
 
 /// As [`timestamp`], in the format of XML documents.
@@ -260,10 +260,6 @@ pub(crate) fn exact_xml_time(ms_since_1970: i64) -> String {
     let time = jiff::civil::date(1970, 1, 1).at(0, 0, 0, 0)
         + Duration::from_millis(ms_since_1970.clamp(0, TIME_MS_MAX) as u64);
     format!("{time:.3}Z")
-}
-
-fn whole_seconds(ms: i64) -> Duration {
-    Duration::from_secs(ms.clamp(0, TIME_MS_MAX) as u64 / 1000)
 }
 
 /// Returns the stored headers of `file`. Any client can set attributes, so what is no valid header is left out.

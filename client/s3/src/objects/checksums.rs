@@ -256,15 +256,11 @@ impl Verifier {
         }
         let signed = header(headers, "x-amz-content-sha256")
             .filter(|hash| *hash != "UNSIGNED-PAYLOAD" && !is_aws_chunked(headers));
+        let sha256 = || Digest::new(digest::Context::new(&digest::SHA256), digest::Context::update);
         Ok(Self {
-            signed: signed.map(|hash| {
-                (
-                    hash.to_ascii_lowercase(),
-                    Digest::new(digest::Context::new(&digest::SHA256)),
-                )
-            }),
-            md5: Digest::new(Md5::new()),
-            hasher: algorithm.map(|algorithm| (algorithm, Digest::new(algorithm.hasher()))),
+            signed: signed.map(|hash| (hash.to_ascii_lowercase(), sha256())),
+            md5: Digest::new(Md5::new(), Md5::update),
+            hasher: algorithm.map(|algorithm| (algorithm, Digest::new(algorithm.hasher(), ChecksumHasher::update))),
             sent_md5: sent_md5.transpose()?,
             sent,
             needs_trailer: trailer.is_some(),

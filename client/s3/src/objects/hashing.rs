@@ -5,9 +5,6 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ring::digest;
-use s3s::checksum::ChecksumHasher;
-use s3s::crypto::{Checksum as _, Md5};
 use s3s::{S3Error, S3Result};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::{JoinError, spawn_blocking};
@@ -36,41 +33,23 @@ impl Default for HashThreads {
     }
 }
 
-/// The state of a digest.
-pub(crate) trait Hasher: Send + 'static {
-    fn add(&mut self, bytes: &[u8]);
-}
-
-impl Hasher for Md5 {
-    fn add(&mut self, bytes: &[u8]) {
-        self.update(bytes);
-    }
-}
-
-impl Hasher for digest::Context {
-    fn add(&mut self, bytes: &[u8]) {
-        self.update(bytes);
-    }
-}
-
-impl Hasher for ChecksumHasher {
-    fn add(&mut self, bytes: &[u8]) {
-        self.update(bytes);
-    }
-}
+/// Adds bytes to the state of a digest.
+type Update<H> = fn(&mut H, &[u8]);
 
 /// A digest in progress.
 pub(crate) struct Digest<H> {
     length: u64,
+    update: Update<H>,
     /// The hasher is either here or in the background.
     inline: Option<Box<H>>,
     background: Option<Background<H>>,
 }
 
-impl<H: Hasher> Digest<H> {
-    pub(crate) fn new(hasher: H) -> Self {
+impl<H: Send + 'static> Digest<H> {
+    pub(crate) fn new(hasher: H, update: Update<H>) -> Self {
         Self {
             length: 0,
+            update,
             inline: Some(Box::new(hasher)),
             background: None,
         }
@@ -80,10 +59,10 @@ impl<H: Hasher> Digest<H> {
     pub(crate) async fn add(&mut self, bytes: &Bytes, threads: &HashThreads) {
         self.length += bytes.len() as u64;
         if let Some(hasher) = self.inline.take_if(|_| self.length > INLINE_BYTES) {
-            self.background = Some(Background::start(hasher, threads.clone()));
+            self.background = Some(Background::start(hasher, self.update, threads.clone()));
         }
         if let Some(hasher) = &mut self.inline {
-            hasher.add(bytes);
+            (self.update)(hasher, bytes);
         } else if let Some(background) = &self.background {
             background.add(bytes).await;
         }
@@ -104,8 +83,8 @@ struct Background<H> {
     task: AbortOnDropHandle<Result<Box<H>, JoinError>>,
 }
 
-impl<H: Hasher> Background<H> {
-    fn start(mut hasher: Box<H>, threads: HashThreads) -> Self {
+impl<H: Send + 'static> Background<H> {
+    fn start(mut hasher: Box<H>, update: Update<H>, threads: HashThreads) -> Self {
         let (queue, mut pieces) = mpsc::channel::<Bytes>(QUEUE_PIECES);
         let task = tokio::spawn(async move {
             while let Some(first) = pieces.recv().await {
@@ -114,7 +93,7 @@ impl<H: Hasher> Background<H> {
                     let _thread = thread;
                     let waiting = std::iter::from_fn(|| pieces.try_recv().ok());
                     for piece in std::iter::once(first).chain(waiting).take(TURN_PIECES) {
-                        hasher.add(&piece);
+                        update(&mut hasher, &piece);
                     }
                     (hasher, pieces)
                 };
@@ -143,6 +122,8 @@ impl<H: Hasher> Background<H> {
 
 #[cfg(test)]
 mod tests {
+    use s3s::crypto::{Checksum as _, Md5};
+
     use super::*;
 
     #[tokio::test]
@@ -152,7 +133,7 @@ mod tests {
         let (inline, threads) = (INLINE_BYTES as usize, HashThreads::default());
         for length in [0, 1, inline, inline + 1, all.len()] {
             for piece_bytes in [997, PIECE_BYTES, PIECE_BYTES + 1, all.len()] {
-                let mut digest = Digest::new(Md5::new());
+                let mut digest = Digest::new(Md5::new(), Md5::update);
                 for piece in all[..length].chunks(piece_bytes) {
                     digest.add(&all.slice_ref(piece), &threads).await;
                 }
@@ -168,12 +149,8 @@ mod tests {
     }
 
     /// A hasher that blocks until the test lets it continue.
-    struct Gated(std::sync::mpsc::Receiver<()>);
-
-    impl Hasher for Gated {
-        fn add(&mut self, _: &[u8]) {
-            let _ = self.0.recv();
-        }
+    fn gated(gate: &mut std::sync::mpsc::Receiver<()>, _: &[u8]) {
+        let _ = gate.recv();
     }
 
     #[tokio::test]
@@ -181,7 +158,7 @@ mod tests {
         use futures_util::FutureExt as _;
         let (gate, waiting) = std::sync::mpsc::channel();
         let (background, piece) = (
-            Background::start(Box::new(Gated(waiting)), HashThreads::default()),
+            Background::start(Box::new(waiting), gated, HashThreads::default()),
             Bytes::from(vec![0; PIECE_BYTES]),
         );
         // This completes only if the hasher has taken the first piece on another thread.

@@ -26,15 +26,7 @@ use crate::objects::{part_checksums, part_sizes, versions};
 use crate::pipeline::verified::Verified;
 use crate::store::{self, ATTEMPTS_MAX, Object, Store};
 
-pub(crate) async fn get(request: &Verified) -> S3Result<HttpResponse> {
-    read(request, Need::Bytes).await
-}
-
-pub(crate) async fn head(request: &Verified) -> S3Result<HttpResponse> {
-    read(request, Need::Metadata).await
-}
-
-async fn read(request: &Verified, need: Need) -> S3Result<HttpResponse> {
+pub(crate) async fn read(request: &Verified, need: Need) -> S3Result<HttpResponse> {
     let (key, part) = (&request.key, request.number("partNumber")?);
     let (_, reader, found) =
         find_allowed(&request.gateway.store, &request.rights(), key, request.version, need).await?;

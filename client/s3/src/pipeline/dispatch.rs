@@ -44,8 +44,8 @@ pub(crate) struct Dispatcher {
     pub(crate) trusted_proxies: Vec<Network>,
     pub(crate) gatekeeper: Gatekeeper,
     pub(crate) spent: Mutex<SpentSignatures>,
-    /// How long a client may repeat a change without signing it again.
-    pub(crate) retry_time: Duration,
+    /// How long a client may stall, and how long it may repeat a change without signing it again.
+    pub(crate) client_timeout: Duration,
 }
 
 /// The sender of a request whose signature has been verified, or that has none.
@@ -101,7 +101,7 @@ impl Dispatcher {
         let reserved = None;
         let response = self.run(head, Sender { key, body, reserved }, state).await?;
         if let Some(signature) = signature {
-            let until = monotonic().saturating_add(self.retry_time);
+            let until = monotonic().saturating_add(self.client_timeout);
             self.spent.lock().spend(signature, until);
         }
         Ok(response)

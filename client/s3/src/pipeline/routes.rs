@@ -118,8 +118,8 @@ static ROUTES: &[Route] = routes! {
     GetObjectRetention: GET Object ["retention"], GetObjectRetention => object_lock::get_retention;
     GetObjectTagging: GET Object ["tagging"], GetObjectTagging => tags::get;
     ListParts: GET Object ["uploadId"], ListMultipartUploadParts => multipart::list_parts;
-    GetObject: GET Object [], GetObject => read::get;
-    HeadObject: HEAD Object [], GetObject => read::head;
+    GetObject: GET Object [], GetObject => read::read(read::Need::Bytes);
+    HeadObject: HEAD Object [], GetObject => read::read(read::Need::Metadata);
 
     PutObjectAcl: PUT Object ["acl"], PutObjectAcl => settings::put_object_acl;
     PutObjectLegalHold: PUT Object ["legal-hold"], PutObjectLegalHold => object_lock::put_legal_hold;

@@ -16,7 +16,7 @@ pub(crate) use store::KeyStore;
 pub(crate) const FIRST_KEY: &str = "gabion";
 
 /// A secret, and what its holder may do.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 // A limit that a later release adds must not be ignored by this one.
 #[serde(deny_unknown_fields)]
 pub(crate) struct AccessKey {
@@ -111,15 +111,8 @@ impl AccessKey {
     pub(crate) fn new(name: &str, secret: Option<String>) -> Result<Self, Error> {
         Ok(Self {
             name: name.to_owned(),
-            number: 0,
-            guest: None,
             secret: secret.map_or_else(crate::store::random_hex::<20>, Ok)?,
-            bucket: None,
-            is_read_only: false,
-            is_policy_only: false,
-            policy: None,
-            boundary: None,
-            expires_ms: None,
+            ..Self::default()
         })
     }
 

@@ -73,15 +73,12 @@ enum Product {
 
 impl Product {
     fn of(server: &str) -> Self {
-        let known = [
-            ("AmazonS3", Self::Amazon),
-            ("MinIO", Self::Minio),
-            ("SeaweedFS", Self::SeaweedFs),
-        ];
-        known
-            .into_iter()
-            .find(|(name, _)| server.starts_with(name))
-            .map_or(Self::Other, |(_, product)| product)
+        match server {
+            _ if server.starts_with("AmazonS3") => Self::Amazon,
+            _ if server.starts_with("MinIO") => Self::Minio,
+            _ if server.starts_with("SeaweedFS") => Self::SeaweedFs,
+            _ => Self::Other,
+        }
     }
 
     /// Whether its listings are complete and sorted, and the response to a read says how many tags the object has.

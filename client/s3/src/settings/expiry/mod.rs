@@ -110,13 +110,7 @@ impl Expiry {
     async fn expire_below(&self, bucket: &Bucket, rules: &Lifecycle, prefix: &str, now_ms: i64) -> S3Result<u64> {
         let (mut after, mut removed) = (None, 0);
         loop {
-            let query = KeyQuery {
-                prefix: prefix.to_owned(),
-                after,
-                attributes: store::with_age([TAGS]),
-                limit: PAGE_KEYS,
-                ..KeyQuery::default()
-            };
+            let query = page_query(prefix, after);
             let page = store::optional(bucket.client.list_keys(&bucket.path, query).await);
             let page = page.map_err(from_cluster)?.unwrap_or_default();
             let mut chosen = Vec::new();
@@ -205,4 +199,14 @@ fn is_overdue(rules: &Lifecycle, upload: &Metadata, now_ms: i64) -> bool {
     // The time in the id is that of the gateway which began the upload.
     let abortion = known.and_then(|(key, began_ms)| rules.abortion(key, began_ms.max(upload.arrived_ms(now_ms))));
     abortion.is_some_and(|(ms, _)| ms <= now_ms)
+}
+
+fn page_query(prefix: &str, after: Option<String>) -> KeyQuery {
+    KeyQuery {
+        prefix: prefix.to_owned(),
+        after,
+        attributes: store::with_age([TAGS]),
+        limit: PAGE_KEYS,
+        ..KeyQuery::default()
+    }
 }

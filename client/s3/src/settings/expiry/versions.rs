@@ -1,12 +1,11 @@
 //! Removes the old versions and delete markers that have expired. The masters refuse to remove a locked version.
 
 use futures_util::FutureExt as _;
-use gabion_client::objects::TAGS;
 use gabion_client::versions::{Governance, VersionId};
-use gabion_client::{ErrorCode, KeyQuery, Precondition};
+use gabion_client::{ErrorCode, Precondition};
 use s3s::S3Result;
 
-use super::{Expiry, PAGE_KEYS, remove_all};
+use super::{Expiry, page_query, remove_all};
 use crate::errors::from_cluster;
 use crate::objects::locks::Lock;
 use crate::objects::versions;
@@ -25,13 +24,7 @@ impl Expiry {
     ) -> S3Result<u64> {
         let (mut sweep, mut after, mut removed) = (Sweep::default(), None, 0);
         loop {
-            let query = KeyQuery {
-                prefix: prefix.to_owned(),
-                after,
-                attributes: store::with_age([TAGS]),
-                limit: PAGE_KEYS,
-                ..KeyQuery::default()
-            };
+            let query = page_query(prefix, after);
             let page = bucket
                 .client
                 .list_versions(&bucket.path, query)
