@@ -48,10 +48,6 @@ pub(crate) fn release(tx: &mut Tx<'_>, held: Held) -> Result<(), RowsError> {
     let row = HoldingsKey(key);
     let mut holdings = tx.require(&row)?;
     *holdings.count_of(held) -= 1;
-    if holdings == Holdings::default() {
-        tx.delete(&row);
-    } else {
-        tx.put(&row, &holdings);
-    }
+    tx.set(&row, (holdings != Holdings::default()).then_some(&holdings));
     Ok(())
 }

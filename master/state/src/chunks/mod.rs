@@ -92,10 +92,7 @@ pub(crate) fn store(tx: &mut Tx<'_>, id: ChunkId, old: Option<&Chunk>, new: Opti
     }
     let has_lost_replicas = forget_damage(tx, id, old, new)?;
     moves::end_finished_move(tx, id, old, new, has_lost_replicas)?;
-    match new {
-        Some(chunk) => tx.put(&ChunkKey(id), chunk),
-        None => tx.delete(&ChunkKey(id)),
-    }
+    tx.set(&ChunkKey(id), new);
     Ok(())
 }
 

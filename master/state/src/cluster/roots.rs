@@ -30,8 +30,8 @@ pub fn of_server(rows: &dyn Rows, server: ServerId) -> Result<u32, RowsError> {
 pub(crate) fn set_for_server(tx: &mut Tx<'_>, server: ServerId, root: u32) -> Result<(), RowsError> {
     if root > FIRST_ROOT {
         tx.put(&ServerRootKey(server), &ServerRoot(root));
-    } else if tx.get(&ServerRootKey(server))?.is_some() {
-        tx.delete(&ServerRootKey(server));
+    } else {
+        tx.remove(&ServerRootKey(server))?;
     }
     Ok(())
 }

@@ -69,10 +69,7 @@ pub(crate) fn limit_retention(
     event: &Event,
 ) -> Result<Outcome, ApplyError> {
     if stored(tx.rows())?.version == update.after {
-        match limit_ms {
-            Some(ms) => tx.put(&key::RetentionLimitKey, &key::RetentionLimit(ms)),
-            None => tx.delete(&key::RetentionLimitKey),
-        }
+        tx.set(&key::RetentionLimitKey, limit_ms.map(key::RetentionLimit).as_ref());
     }
     change(tx, update, event)
 }

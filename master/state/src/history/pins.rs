@@ -187,17 +187,11 @@ pub(crate) fn remove(tx: &mut Tx<'_>, pin: SnapshotRef, origin: Origin) -> Resul
             let row = DirectoryPinsKey(pin.root);
             let mut pins = tx.get(&row)?.unwrap_or_default();
             *origin.count(summary) -= u32::from(remove_one(&mut pins.0, &pin.moment));
-            match pins.0.is_empty() {
-                true => tx.delete(&row),
-                false => tx.put(&row, &pins),
-            }
+            tx.set(&row, (!pins.0.is_empty()).then_some(&pins));
             summary.requested + summary.scheduled == 0
         }
     };
-    match was_last {
-        true => tx.delete(&SnapshotRefsKey),
-        false => tx.put(&SnapshotRefsKey, &refs),
-    }
+    tx.set(&SnapshotRefsKey, (!was_last).then_some(&refs));
     prune::request(tx)
 }
 

@@ -36,10 +36,7 @@ pub(crate) fn count(tx: &mut Tx<'_>, directory: Ino, count: u64, change: fn(u64,
     for row in way_up(tx.rows(), directory)?.into_iter().map(VersionedTreeKey) {
         let mut tree = tx.get(&row)?.unwrap_or_default();
         tree.directories = change(tree.directories, count);
-        match tree.directories {
-            0 => tx.delete(&row),
-            _ => tx.put(&row, &tree),
-        }
+        tx.set(&row, (tree.directories > 0).then_some(&tree));
     }
     Ok(())
 }

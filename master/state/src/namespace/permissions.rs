@@ -44,11 +44,7 @@ fn store(tx: &mut Tx<'_>, (ino, inode): (Ino, &mut Inode), old: &Attributes, per
     let mut new = old.clone();
     write(permissions, inode, &mut new);
     if new != *old {
-        new.since = tx.moment();
-        match new.is_empty() {
-            true => tx.delete(&AttributesKey(ino)),
-            false => tx.put(&AttributesKey(ino), &new),
-        }
+        tx.put_attributes(ino, new);
     }
 }
 

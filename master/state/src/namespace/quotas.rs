@@ -44,11 +44,7 @@ pub(crate) fn in_use(rows: &dyn Rows) -> Result<QuotasInUse, RowsError> {
 fn count(tx: &mut Tx<'_>, change: impl FnOnce(&mut QuotasInUse)) -> Result<(), RowsError> {
     let mut in_use = in_use(tx.rows())?;
     change(&mut in_use);
-    if in_use == QuotasInUse::default() {
-        tx.delete(&QuotasInUseKey);
-    } else {
-        tx.put(&QuotasInUseKey, &in_use);
-    }
+    tx.set(&QuotasInUseKey, (in_use != QuotasInUse::default()).then_some(&in_use));
     Ok(())
 }
 

@@ -61,11 +61,7 @@ pub(super) fn count(tx: &mut Tx<'_>, weight: Weight, change: fn(u64, u64) -> u64
     total.files = change(total.files, weight.files);
     total.directories = change(total.directories, weight.directories);
     total.bytes = change(total.bytes, weight.bytes);
-    if total == TrashTotal::default() {
-        tx.delete(&TrashTotalKey);
-    } else {
-        tx.put(&TrashTotalKey, &total);
-    }
+    tx.set(&TrashTotalKey, (total != TrashTotal::default()).then_some(&total));
     Ok(())
 }
 

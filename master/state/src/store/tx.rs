@@ -9,8 +9,8 @@ use gabion_protocol::messages::master::FileTime;
 use super::hooks::Hooks;
 use super::invocation::Invocation;
 use super::key::{
-    self, ClockKey, Cluster, ClusterKey, Counters, CountersKey, Inode, InodeKey, Key, LevelKey, Replica, ReplicaState,
-    Revision, Value,
+    self, Attributes, AttributesKey, ClockKey, Cluster, ClusterKey, Counters, CountersKey, Inode, InodeKey, Key,
+    LevelKey, Replica, ReplicaState, Revision, Value,
 };
 use super::reply::{MirrorRefusal, Refusal, VersionRefusal};
 use super::rows::{Batch, RowKey, Rows, RowsError};
@@ -172,6 +172,17 @@ impl<'b> Tx<'b> {
     /// Stores `value` under `key`.
     pub(crate) fn put<K: Key>(&mut self, key: &K, value: &K::Value) {
         self.batch.set(key.row_key(), Some(self.encode(value)));
+    }
+
+    /// Stores `value` under `key`, or deletes the row if there is no value.
+    pub(crate) fn set<K: Key>(&mut self, key: &K, value: Option<&K::Value>) {
+        self.batch.set(key.row_key(), value.map(|value| self.encode(value)));
+    }
+
+    /// Stores the changed `attributes` of `ino`. Empty ones need no row.
+    pub(crate) fn put_attributes(&mut self, ino: Ino, mut attributes: Attributes) {
+        attributes.since = self.moment();
+        self.set(&AttributesKey(ino), (!attributes.is_empty()).then_some(&attributes));
     }
 
     /// Returns the bytes of `value` in the encoding that the cluster uses.

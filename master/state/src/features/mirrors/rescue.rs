@@ -61,10 +61,7 @@ pub(super) fn advance(tx: &mut Tx<'_>, row: &mut Mirror, kept: &Kept, bases: Bas
             RescueTask::SEARCH => search(tx, &task, &progress.after, bases.wall_ms)?,
             _ => copy(tx, &task, progress.copy, &mut row.notes.rescue, bases.wall_ms)?,
         };
-        match rest {
-            Some(progress) => tx.put(&task, &progress),
-            None => tx.delete(&task),
-        }
+        tx.set(&task, rest.as_ref());
         if tx.changes().len() >= ROWS_MAX {
             break;
         }
@@ -237,12 +234,11 @@ fn create(tx: &mut Tx<'_>, original: Original, parent: Ino, name: &str) -> Resul
     };
     let mut inode = Inode::new(body, old.mode, old.modified_ms, tx.moment());
     inode.set_modified(old.modified());
-    let mut attributes = history::get(tx.base(), &AttributesKey(original.ino), at)?
+    let attributes = history::get(tx.base(), &AttributesKey(original.ino), at)?
         .unwrap_or_default()
         .without_hidden();
     if !attributes.is_empty() {
-        attributes.since = tx.moment();
-        tx.put(&AttributesKey(ino), &attributes);
+        tx.put_attributes(ino, attributes);
     }
     entries::attach(tx, parent, name, ino, inode)?;
     Ok(ino)

@@ -122,10 +122,10 @@ pub(crate) fn run(
         displacement::remember(tx, end.root, &mut row.notes.paths)?;
         pairing::follow_role(tx, (end, &row.state), (action, old.role), wall_ms)?;
     }
-    match action {
-        MirrorAction::Remove => tx.delete(&ends::row_key(end)),
-        _ => tx.put(&ends::row_key(end), &row),
-    }
+    tx.set(
+        &ends::row_key(end),
+        (!matches!(action, MirrorAction::Remove)).then_some(&row),
+    );
     if let Some(text) = role_change(action, &old, row.state.role) {
         update_read_only(tx, end)?;
         events::record_for_sender(tx, &text, wall_ms)?;
@@ -247,10 +247,8 @@ fn update_read_only(tx: &mut Tx<'_>, end: MirrorEnd) -> Result<(), ApplyError> {
         }
     }
     let read_only = all.iter().filter(|(_, is_read_only)| *is_read_only);
-    match ReadOnlyTrees(read_only.map(|(end, _)| end.root).collect()) {
-        trees if trees.0.is_empty() => tx.delete(&ReadOnlyTreesKey),
-        trees => tx.put(&ReadOnlyTreesKey, &trees),
-    }
+    let trees = ReadOnlyTrees(read_only.map(|(end, _)| end.root).collect());
+    tx.set(&ReadOnlyTreesKey, (!trees.0.is_empty()).then_some(&trees));
     Ok(())
 }
 

@@ -353,11 +353,7 @@ pub(crate) fn forget(tx: &mut Tx<'_>, server: ServerId, limit: usize) -> Result<
 
 /// Stores the summary of a server's unknown replicas, or deletes it if there are none.
 fn store(tx: &mut Tx<'_>, server: ServerId, doubt: &UnknownStats) {
-    if doubt.unknown == 0 {
-        tx.delete(&UnknownStatsKey(server));
-    } else {
-        tx.put(&UnknownStatsKey(server), doubt);
-    }
+    tx.set(&UnknownStatsKey(server), (doubt.unknown > 0).then_some(doubt));
 }
 
 /// Returns the key of the drop order that belongs to an unknown replica.

@@ -115,10 +115,10 @@ pub(crate) fn add(
 pub(crate) fn subtract(tx: &mut Tx<'_>, directory: Ino, rules: &[ScheduleRule]) -> Result<(), RowsError> {
     if let Some(mut schedule) = tx.get(&ScheduleKey(directory))? {
         schedule.rules.retain(|(rule, _)| !rules.contains(rule));
-        match schedule.rules.is_empty() {
-            true => tx.delete(&ScheduleKey(directory)),
-            false => tx.put(&ScheduleKey(directory), &schedule),
-        }
+        tx.set(
+            &ScheduleKey(directory),
+            (!schedule.rules.is_empty()).then_some(&schedule),
+        );
     }
     Ok(())
 }

@@ -170,8 +170,7 @@ fn set(tx: &mut Tx<'_>, directory: Ino, mode: u32, attributes: Attributes) -> Re
     inode.mode = mode;
     tx.put_changed(directory, &mut inode);
     if !attributes.is_empty() {
-        let since = tx.moment();
-        tx.put(&AttributesKey(directory), &Attributes { since, ..attributes });
+        tx.put_attributes(directory, attributes);
     }
     Ok(())
 }

@@ -68,11 +68,10 @@ pub(crate) fn before_replacement(tx: &mut Tx<'_>, file: Ino, changes: &[Attribut
 /// Removes the encoding, the ETag and the public access of `file` before a write, because they belong to other content.
 /// `replaced` has the ranges that the write overwrites or cuts off.
 pub(super) fn drop_outdated(tx: &mut Tx<'_>, file: Ino, replaced: &[(u64, u64)]) -> Result<(), RowsError> {
-    let row = AttributesKey(file);
     if tx.predates(Added::RewrittenObjects) || tx.command.is_mirror_round() {
         return Ok(());
     }
-    let Some(mut attributes) = tx.get(&row)? else {
+    let Some(mut attributes) = tx.get(&AttributesKey(file))? else {
         return Ok(());
     };
     let mut is_changed = withdraw_public_access(tx, &mut attributes);
@@ -87,11 +86,7 @@ pub(super) fn drop_outdated(tx: &mut Tx<'_>, file: Ino, replaced: &[(u64, u64)])
         }
     }
     if is_changed {
-        attributes.since = tx.moment();
-        match attributes.is_empty() {
-            true => tx.delete(&row),
-            false => tx.put(&row, &attributes),
-        }
+        tx.put_attributes(file, attributes);
     }
     Ok(())
 }

@@ -16,14 +16,9 @@ pub(super) fn change_attributes(
     directory: Ino,
     change: impl FnOnce(&mut Attributes),
 ) -> Result<(), RowsError> {
-    let row = AttributesKey(directory);
-    let mut attributes = tx.get(&row)?.unwrap_or_default();
+    let mut attributes = tx.get(&AttributesKey(directory))?.unwrap_or_default();
     change(&mut attributes);
-    attributes.since = tx.moment();
-    match attributes.is_empty() {
-        true => tx.delete(&row),
-        false => tx.put(&row, &attributes),
-    }
+    tx.put_attributes(directory, attributes);
     Ok(())
 }
 

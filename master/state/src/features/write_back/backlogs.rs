@@ -112,10 +112,7 @@ pub(crate) fn record(tx: &mut Tx<'_>, holder: HolderId, inodes: &[Ino], director
 pub(crate) fn shrink(tx: &mut Tx<'_>, holder: HolderId, returned: &[Ino]) -> Result<(), RowsError> {
     if let Some(mut backlog) = tx.get(&BacklogKey(holder))? {
         backlog.roots.retain(|root| !returned.contains(root));
-        match backlog.roots.is_empty() {
-            true => tx.delete(&BacklogKey(holder)),
-            false => tx.put(&BacklogKey(holder), &backlog),
-        }
+        tx.set(&BacklogKey(holder), (!backlog.roots.is_empty()).then_some(&backlog));
     }
     Ok(())
 }

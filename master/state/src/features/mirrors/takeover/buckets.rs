@@ -36,11 +36,7 @@ pub(super) fn edit(tx: &mut Tx<'_>, ino: Ino, change: impl FnOnce(&mut Extended)
     let mut new = old.clone();
     change(&mut new.extended);
     if new != old {
-        new.since = tx.moment();
-        match new.is_empty() {
-            true => tx.delete(&AttributesKey(ino)),
-            false => tx.put(&AttributesKey(ino), &new),
-        }
+        tx.put_attributes(ino, new);
         let mut inode = tx.require(&InodeKey(ino))?;
         tx.put_changed(ino, &mut inode);
     }

@@ -149,10 +149,8 @@ fn replace(
     };
     let taken = Some(taken).filter(|taken| taken.item.is_some() || taken.former.is_some());
     takeover.items = (takeover.items + u64::from(taken.is_some())).saturating_sub(u64::from(old.is_some()));
-    match &taken {
-        _ if taken == old => {}
-        Some(taken) => tx.put(place, taken),
-        None => tx.delete(place),
+    if taken != old {
+        tx.set(place, taken.as_ref());
     }
     Ok(())
 }

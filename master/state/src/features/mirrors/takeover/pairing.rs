@@ -104,10 +104,8 @@ pub(in crate::features::mirrors) fn run(
 }
 
 fn store(tx: &mut Tx<'_>, row: &TakeoverKey, takeover: &Takeover) {
-    match takeover.pairing.is_none() && takeover.items == 0 && takeover.rehearsal.is_none() {
-        true => tx.delete(row),
-        false => tx.put(row, takeover),
-    }
+    let is_needed = takeover.pairing.is_some() || takeover.items > 0 || takeover.rehearsal.is_some();
+    tx.set(row, is_needed.then_some(takeover));
 }
 
 /// Forgets the secret and all items. The settings that a promotion has installed stay.
