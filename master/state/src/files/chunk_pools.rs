@@ -12,7 +12,7 @@ use gabion_protocol::limits;
 use gabion_protocol::messages::master::{Seal, UploadOptions};
 use gabion_protocol::path::FsPath;
 
-use super::uploads::{self, Owner};
+use super::uploads::{self, NO_OPTIONS, Owner};
 use crate::chunks;
 use crate::cluster::settings;
 use crate::namespace::targets;
@@ -28,14 +28,7 @@ pub(crate) fn open(
     placements: &[Vec<ServerId>],
 ) -> Result<Outcome, ApplyError> {
     at_most(placements.len(), limits::GRANT_CHUNKS_MAX)?;
-    let options = UploadOptions {
-        replicas,
-        chunk_bytes: None,
-        replace: false,
-        parents: false,
-        mode: 0,
-        modified_ms: None,
-    };
+    let options = UploadOptions { replicas, ..NO_OPTIONS };
     let content = uploads::empty(tx.world.cluster.settings, &options)?;
     let mut stock = uploads::begin(tx, session, &FsPath::root(), &options, content);
     let ino = tx.next_ino()?;

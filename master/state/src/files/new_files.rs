@@ -1,6 +1,6 @@
 //! New files that are not plain ones: FIFOs, sockets and devices, and files that begin without a name (`O_TMPFILE`).
 
-use gabion_protocol::messages::master::{SpecialFile, UploadOptions};
+use gabion_protocol::messages::master::SpecialFile;
 use gabion_protocol::path::FsPath;
 
 use super::uploads;
@@ -43,14 +43,7 @@ pub(crate) fn unnamed(tx: &mut Tx<'_>, directory: &FsPath, mode: u32, wall_ms: i
 /// Returns the inode of an empty file with the cluster's defaults.
 fn empty_file(tx: &Tx<'_>, mode: u32, wall_ms: i64) -> Result<Inode, Refusal> {
     names::check_mode(Some(permissions::plain_mode(tx, mode)))?;
-    let options = UploadOptions {
-        replicas: None,
-        chunk_bytes: None,
-        replace: false,
-        parents: false,
-        mode,
-        modified_ms: None,
-    };
-    let content = uploads::empty(tx.world.cluster.settings, &options)?;
+
+    let content = uploads::empty(tx.world.cluster.settings, &uploads::NO_OPTIONS)?;
     Ok(Inode::new(Body::File(content), mode, wall_ms, tx.moment()))
 }

@@ -15,7 +15,7 @@ use gabion_protocol::limits::{BATCH_ROWS_MAX, COPY_EXTENTS_MAX};
 use gabion_protocol::messages::master::{SizeHint, TreeCopy as Step, TreeProgress, UploadOptions, VERSIONS_DIRECTORY};
 use gabion_protocol::path::FsPath;
 
-use super::uploads::{self, Owner};
+use super::uploads::{self, NO_OPTIONS, Owner};
 use crate::access::paths::Need;
 use crate::access::{inodes, room};
 use crate::chunks;
@@ -49,12 +49,8 @@ pub(crate) fn run(tx: &mut Tx<'_>, session: SessionId, step: &Step, wall_ms: i64
             keep_times,
         } => {
             let options = UploadOptions {
-                replicas: None,
-                chunk_bytes: None,
-                replace: false,
                 parents: *parents,
-                mode: 0,
-                modified_ms: None,
+                ..NO_OPTIONS
             };
             begin(tx, session, (source, to), &options, (*keep_times, wall_ms))
         }

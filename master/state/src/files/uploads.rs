@@ -101,6 +101,16 @@ impl Owner {
     }
 }
 
+/// The options of a new file that has the cluster's defaults, replaces nothing and grants no permissions.
+pub(crate) const NO_OPTIONS: UploadOptions = UploadOptions {
+    replicas: None,
+    chunk_bytes: None,
+    replace: false,
+    parents: false,
+    mode: 0,
+    modified_ms: None,
+};
+
 /// Returns the content of a new file without bytes, stored as `options` ask, and otherwise as `settings` say.
 pub(crate) fn empty(settings: Settings, options: &UploadOptions) -> Result<Content, Refusal> {
     let replicas = options.replicas.unwrap_or(settings.replicas);
@@ -111,15 +121,7 @@ pub(crate) fn empty(settings: Settings, options: &UploadOptions) -> Result<Conte
     if !chunk_bytes_fit(chunk_bytes) {
         return Err(Refusal::ChunkBytes { asked: chunk_bytes });
     }
-    Ok(Content {
-        length: 0,
-        crc: Some(0),
-        replicas,
-        chunk_bytes,
-        extents: 0,
-        degraded: 0,
-        holes: 0,
-    })
+    Ok(Content::empty(replicas, chunk_bytes))
 }
 
 /// Creates an empty file.

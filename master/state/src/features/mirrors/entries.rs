@@ -235,10 +235,7 @@ impl Tree {
         let options = UploadOptions {
             replicas: file.map(|file| file.replicas),
             chunk_bytes: file.map(|file| file.chunk_bytes),
-            replace: false,
-            parents: false,
-            mode: 0,
-            modified_ms: None,
+            ..uploads::NO_OPTIONS
         };
         let empty = Body::File(uploads::empty(tx.world.cluster.settings, &options)?);
         let mut inode = Inode::new(empty, 0, self.wall_ms, tx.moment());

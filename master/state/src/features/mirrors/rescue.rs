@@ -219,14 +219,7 @@ fn create(tx: &mut Tx<'_>, original: Original, parent: Ino, name: &str) -> Resul
     let (ino, at) = (tx.next_ino()?, Some(original.at));
     let old = history::require(tx.base(), &InodeKey(original.ino), at)?;
     let body = match old.file() {
-        Some(content) => Body::File(Content {
-            length: 0,
-            crc: Some(0),
-            extents: 0,
-            degraded: 0,
-            holes: 0,
-            ..content
-        }),
+        Some(content) => Body::File(Content::empty(content.replicas, content.chunk_bytes)),
         None => {
             tx.put(&TotalKey(ino), &Total::default());
             Body::Directory

@@ -56,11 +56,9 @@ pub(crate) fn run(tx: &mut Tx<'_>, steps: &[SalvageStep], wall_ms: i64) -> Resul
 fn create(tx: &mut Tx<'_>, step: &SalvageStep, wall_ms: i64) -> Result<Ino, ApplyError> {
     let options = UploadOptions {
         replicas: Some(step.replicas),
-        chunk_bytes: None,
-        replace: false,
         parents: true,
         mode: MODE,
-        modified_ms: None,
+        ..uploads::NO_OPTIONS
     };
     let content = uploads::empty(tx.world.cluster.settings, &options)?;
     let file = tx.next_ino()?;

@@ -71,15 +71,7 @@ pub(crate) fn add_marker(tx: &mut Tx<'_>, slot: &Slot) -> Result<(), ApplyError>
         ..next(tx, std::slice::from_ref(slot), 0)?
     };
     let settings = tx.world.cluster.settings;
-    let content = Content {
-        length: 0,
-        crc: Some(0),
-        replicas: settings.replicas,
-        chunk_bytes: settings.chunk_bytes,
-        extents: 0,
-        degraded: 0,
-        holes: 0,
-    };
+    let content = Content::empty(settings.replicas, settings.chunk_bytes);
     let (ino, inode) = (
         tx.next_ino()?,
         Inode::new(Body::File(content), 0o444, version.created_ms, tx.moment()),

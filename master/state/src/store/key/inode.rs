@@ -187,6 +187,21 @@ pub struct Upload {
     pub open: Vec<ChunkId>,
 }
 
+impl Content {
+    /// Returns the content of a file without bytes.
+    pub(crate) fn empty(replicas: u8, chunk_bytes: u64) -> Self {
+        Self {
+            length: 0,
+            crc: Some(0),
+            replicas,
+            chunk_bytes,
+            extents: 0,
+            degraded: 0,
+            holes: 0,
+        }
+    }
+}
+
 impl Upload {
     /// Returns whether this is a chunk pool: no file can appear where the root is.
     #[must_use]
