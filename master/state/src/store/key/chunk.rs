@@ -5,7 +5,7 @@ pub use gabion_protocol::messages::master::ReplicaState;
 use serde::{Deserialize, Serialize};
 
 use super::erasure::{ChunkRole, Stripe, StripeState};
-use super::{Value, decode_postcard, unknown_version, versioned};
+use super::{Value, decode_extended, encode_extended};
 
 /// A chunk.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,18 +36,11 @@ impl Value for Chunk {
     const VERSION: u8 = 2;
 
     fn encode(&self) -> Vec<u8> {
-        match &self.role {
-            ChunkRole::Plain => versioned(1, self),
-            role => versioned(Self::VERSION, &(self, role)),
-        }
+        encode_extended(self, (self.role != ChunkRole::Plain).then_some(&self.role))
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, String> {
-        match bytes.split_first() {
-            Some((2, rest)) => decode_postcard(rest).map(|(chunk, role)| Self { role, ..chunk }),
-            Some((1, rest)) => decode_postcard(rest),
-            _ => Err(unknown_version(bytes)),
-        }
+        decode_extended(bytes, |chunk, role| Self { role, ..chunk })
     }
 }
 

@@ -6,7 +6,7 @@ use gabion_protocol::checksum;
 use gabion_protocol::ids::{ChunkId, Ino, StateTime};
 use serde::{Deserialize, Serialize};
 
-use super::{Extent, Value, decode_postcard, unknown_version, versioned};
+use super::{Extent, Value, decode_extended, encode_extended};
 
 /// The extents that a large chunk replaces.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,21 +35,14 @@ impl Value for Compaction {
     const VERSION: u8 = 2;
 
     fn encode(&self) -> Vec<u8> {
-        match &self.gathered {
-            Some(gathered) => versioned(Self::VERSION, &(self, gathered)),
-            None => versioned(1, self),
-        }
+        encode_extended(self, self.gathered.as_ref())
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, String> {
-        match bytes.split_first() {
-            Some((2, rest)) => decode_postcard(rest).map(|(row, gathered)| Self {
-                gathered: Some(gathered),
-                ..row
-            }),
-            Some((1, rest)) => decode_postcard(rest),
-            _ => Err(unknown_version(bytes)),
-        }
+        decode_extended(bytes, |row, gathered| Self {
+            gathered: Some(gathered),
+            ..row
+        })
     }
 }
 

@@ -6,7 +6,8 @@ use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Deadline, Extent, HistoryKey, Kind, Revision, Value, corrupt, decode_postcard, unknown_version, versioned,
+    Deadline, Extent, HistoryKey, Kind, Revision, Value, corrupt, decode_extended, decode_postcard, encode_extended,
+    unknown_version, versioned,
 };
 use crate::store::rows::RowsError;
 
@@ -36,18 +37,14 @@ impl Value for Snapshot {
     const VERSION: u8 = 2;
 
     fn encode(&self) -> Vec<u8> {
-        match self.deadlines == SnapshotDeadlines::default() {
-            true => versioned(1, self),
-            false => versioned(Self::VERSION, &(self, self.deadlines)),
-        }
+        encode_extended(
+            self,
+            (self.deadlines != SnapshotDeadlines::default()).then_some(self.deadlines),
+        )
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, String> {
-        match bytes.split_first() {
-            Some((2, rest)) => decode_postcard(rest).map(|(snapshot, deadlines)| Self { deadlines, ..snapshot }),
-            Some((1, rest)) => decode_postcard(rest),
-            _ => Err(unknown_version(bytes)),
-        }
+        decode_extended(bytes, |snapshot, deadlines| Self { deadlines, ..snapshot })
     }
 }
 
@@ -66,18 +63,11 @@ impl Value for Schedule {
     const VERSION: u8 = 2;
 
     fn encode(&self) -> Vec<u8> {
-        match self.paths.is_empty() {
-            true => versioned(1, self),
-            false => versioned(Self::VERSION, &(self, &self.paths)),
-        }
+        encode_extended(self, (!self.paths.is_empty()).then_some(&self.paths))
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, String> {
-        match bytes.split_first() {
-            Some((2, rest)) => decode_postcard(rest).map(|(schedule, paths)| Self { paths, ..schedule }),
-            Some((1, rest)) => decode_postcard(rest),
-            _ => Err(unknown_version(bytes)),
-        }
+        decode_extended(bytes, |schedule, paths| Self { paths, ..schedule })
     }
 }
 

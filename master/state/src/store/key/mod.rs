@@ -226,6 +226,23 @@ pub(crate) fn versioned<T: Serialize + ?Sized>(version: u8, value: &T) -> Vec<u8
     gabion_protocol::messages::encode_onto(bytes, value)
 }
 
+/// Encodes `value` alone as version 1, or with its `extension` as version 2.
+fn encode_extended(value: &impl Serialize, extension: Option<impl Serialize>) -> Vec<u8> {
+    match extension {
+        Some(extension) => versioned(2, &(value, extension)),
+        None => versioned(1, value),
+    }
+}
+
+/// Decodes what [`encode_extended`] has written. `extend` puts the extension into the value.
+fn decode_extended<V: Value, E: DeserializeOwned>(bytes: &[u8], extend: fn(V, E) -> V) -> Result<V, String> {
+    match bytes.split_first() {
+        Some((2, rest)) => decode_postcard(rest).map(|(value, extension)| extend(value, extension)),
+        Some((1, rest)) => decode_postcard(rest),
+        _ => Err(unknown_version(bytes)),
+    }
+}
+
 /// Returns the first possible key after all keys that begin with `prefix`: the end of a scan.
 #[must_use]
 pub fn prefix_end(prefix: &[u8]) -> Vec<u8> {

@@ -4,7 +4,7 @@ use gabion_protocol::ids::{Ino, StateTime};
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
 
-use super::{Attributes, Revision, Value, decode_postcard, unknown_version, versioned};
+use super::{Attributes, Revision, Value, decode_extended, encode_extended};
 
 /// A removal that can be undone.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,20 +78,13 @@ impl Value for KeptOpen {
     const VERSION: u8 = 2;
 
     fn encode(&self) -> Vec<u8> {
-        match self.claimed_by {
-            Some(client) => versioned(Self::VERSION, &(self, client)),
-            None => versioned(1, self),
-        }
+        encode_extended(self, self.claimed_by)
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, String> {
-        match bytes.split_first() {
-            Some((2, rest)) => decode_postcard(rest).map(|(until, client)| Self {
-                until,
-                claimed_by: Some(client),
-            }),
-            Some((1, rest)) => decode_postcard(rest),
-            _ => Err(unknown_version(bytes)),
-        }
+        decode_extended(bytes, |kept, client| Self {
+            claimed_by: Some(client),
+            ..kept
+        })
     }
 }
