@@ -160,7 +160,7 @@ impl Master {
             return Ok(());
         };
         let term = self.leading()?.term;
-        let mut path = read_view(self.view().await?, move |view| Ok(delegations::above(view, directory)?)).await?;
+        let mut path = read_view(self.view().await?, move |view| Ok(read::above(view, directory)?)).await?;
         path.push(directory);
         match self.with_holders(term, |memory| memory.is_awaited(&path))? {
             true => Err(Refusal::NotDelegable.to_wire("cannot delegate the directory")),

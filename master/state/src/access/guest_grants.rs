@@ -33,7 +33,7 @@ pub(crate) fn effective(
             continue;
         };
         if let Some(rehearsal) = &takeover.rehearsal
-            && let Some(path) = path_of(rows, rehearsal.top)?.and_then(|top| below(&top, &grant.path))
+            && let Some(path) = lookup::parsed_path_of(rows, rehearsal.top)?.and_then(|top| below(&top, &grant.path))
         {
             found.push(DirectoryGrant { path, ..grant });
         }
@@ -41,12 +41,6 @@ pub(crate) fn effective(
     }
     found.sort_by(|one, other| one.path.cmp(&other.path));
     Ok(found)
-}
-
-/// Returns the path of `directory`, unless it was removed.
-pub(crate) fn path_of(rows: &dyn Rows, directory: Ino) -> Result<Option<FsPath>, RowsError> {
-    let path = lookup::path_of(rows, directory)?;
-    Ok(path.and_then(|path| FsPath::parse(&path).ok()))
 }
 
 /// Returns the place of `path` if it begins at `top`, unless that is too long.

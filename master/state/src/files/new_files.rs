@@ -43,7 +43,6 @@ pub(crate) fn unnamed(tx: &mut Tx<'_>, directory: &FsPath, mode: u32, wall_ms: i
 /// Returns the inode of an empty file with the cluster's defaults.
 fn empty_file(tx: &Tx<'_>, mode: u32, wall_ms: i64) -> Result<Inode, Refusal> {
     names::check_mode(Some(permissions::plain_mode(tx, mode)))?;
-
     let content = uploads::empty(tx.world.cluster.settings, &uploads::NO_OPTIONS)?;
     Ok(Inode::new(Body::File(content), mode, wall_ms, tx.moment()))
 }

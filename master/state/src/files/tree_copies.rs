@@ -172,14 +172,11 @@ fn go_on(tx: &mut Tx<'_>, owner: Owner, limit: usize, wall_ms: i64) -> Result<Ou
     let (inode, upload) = owner.claim_tree_copy(tx)?;
     let mut row = tx.require(&TreeCopyKey(copy))?;
     let past_attributes = [HistoryKey::ALL, AttributesKey::ALL].concat();
-    let found = tx
-        .rows()
-        .scan(&past_attributes, &key::prefix_end(&past_attributes), 1)?;
     let mut left = Left {
         entries: limit,
         extents: COPY_EXTENTS_MAX,
         looks: LOOKS_MAX,
-        attributes_have_past: !found.is_empty(),
+        attributes_have_past: key::any(tx.rows(), &past_attributes)?,
     };
     while left.entries > 0 && left.extents > 0 && left.looks > 0 {
         if let Some(part) = row.part.take() {
@@ -223,13 +220,8 @@ fn go_on_with_directory(tx: &mut Tx<'_>, row: &mut TreeCopy, left: &mut Left, wa
         return Ok(());
     };
     let at = Some(row.pin.moment);
-    let prefix = DentryKey::prefix(frame.source);
-    let from = match frame.last.as_str() {
-        "" => prefix.clone(),
-        last => key::after(&DentryKey::new(frame.source, last)),
-    };
-    let (end, limit) = (key::prefix_end(&prefix), left.entries);
-    let page = history::scan_some::<DentryKey>(tx.rows(), &from, &end, limit, at, &mut left.looks)?;
+    let (from, end) = DentryKey::range_after(frame.source, &frame.last);
+    let page = history::scan_some::<DentryKey>(tx.rows(), &from, &end, left.entries, at, &mut left.looks)?;
     let mut looked_at = page.last.map(|last| key::decode::<DentryKey>(&last)).transpose()?;
     let mut is_last = looked_at.is_none();
     let waiting = row.todo.len();

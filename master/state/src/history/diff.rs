@@ -101,8 +101,7 @@ pub(crate) fn from_entries(
 ) -> Result<DifferingNames, RowsError> {
     let (mut both, mut ends) = (BTreeMap::<String, [Option<Dentry>; 2]>::new(), Vec::new());
     for (side, (directory, at)) in [older, newer].into_iter().enumerate() {
-        let from = key::after(&DentryKey::new(directory, after.unwrap_or_default()));
-        let to = key::prefix_end(&DentryKey::prefix(directory));
+        let (from, to) = DentryKey::range_after(directory, after.unwrap_or_default());
         let page = scan_some::<DentryKey>(rows, &from, &to, LIST_PAGE_MAX, at, &mut { ROWS_MAX })?;
         for (row, dentry) in page.found {
             both.entry(row.name).or_default()[side] = Some(dentry);

@@ -11,8 +11,8 @@ use gabion_protocol::path::FsPath;
 
 use crate::history;
 use crate::store::key::{
-    self, Body, ClockKey, Cluster, ClusterKey, Extent, ExtentKey, FormerPath, FormerPathKey, Inode, InodeKey,
-    KeptOpenKey, Key, LevelKey, Parent, Revision, TotalKey, TrashKey, Upload,
+    self, Body, ClockKey, Cluster, ClusterKey, DentryKey, Extent, ExtentKey, FormerPath, FormerPathKey, Inode,
+    InodeKey, KeptOpenKey, Key, LevelKey, Parent, Revision, TotalKey, TrashKey, Upload,
 };
 use crate::store::rows::{Rows, RowsError};
 
@@ -267,4 +267,41 @@ pub fn upload(rows: &dyn Rows, ino: Ino) -> Result<Option<Upload>, RowsError> {
 pub(crate) fn mirrors_at(rows: &dyn Rows, root: Ino) -> Result<impl Iterator<Item = key::Mirror>, RowsError> {
     let ends = key::scan_prefix::<key::MirrorKey>(rows, &key::MirrorKey::prefix(root), MIRRORS_MAX)?;
     Ok(ends.into_iter().map(|(_, row)| row))
+}
+
+/// As [`path_of`], but returns a parsed path.
+pub(crate) fn parsed_path_of(rows: &dyn Rows, ino: Ino) -> Result<Option<FsPath>, RowsError> {
+    Ok(path_of(rows, ino)?.and_then(|path| FsPath::parse(&path).ok()))
+}
+
+/// Returns the inode to which `names` lead from `directory`, as of `at`. It follows no symlinks.
+pub(crate) fn descend<'a>(
+    rows: &dyn Rows,
+    mut directory: Ino,
+    names: impl Iterator<Item = &'a str>,
+    at: Option<Revision>,
+) -> Result<Option<Ino>, RowsError> {
+    for name in names {
+        match history::get(rows, &DentryKey::new(directory, name), at)? {
+            Some(dentry) => directory = dentry.ino,
+            None => return Ok(None),
+        }
+    }
+    Ok(Some(directory))
+}
+
+/// Returns the directories above `directory`, from its parent upwards. They end with the root unless it has been removed.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn above(rows: &dyn Rows, directory: Ino) -> Result<Vec<Ino>, RowsError> {
+    let (mut above, mut at) = (Vec::new(), directory);
+    while at != Ino::ROOT
+        && above.len() < DEPTH_MAX
+        && let Some(inode) = key::get(rows, &InodeKey(at))?.filter(|inode| inode.has_name())
+    {
+        at = inode.parent.ino;
+        above.push(at);
+    }
+    Ok(above)
 }

@@ -8,7 +8,7 @@ use gabion_protocol::path::FsPath;
 
 use super::{lookup, version_index};
 use crate::migrate::levels::{Added, predates};
-use crate::store::key::{self, Dentry, DentryKey, Inode, InodeKey, Key as _, Parent, Version};
+use crate::store::key::{self, DentryKey, Inode, InodeKey, Key as _, Parent, Version};
 use crate::store::reply::{Refusal, VersionRefusal};
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::ApplyError;
@@ -150,11 +150,8 @@ impl Slot {
     }
 
     fn in_archive(&self, rows: &dyn Rows, path: &str) -> Result<Option<Ino>, RowsError> {
-        descend(
-            rows,
-            self.root,
-            [VERSIONS_DIRECTORY].into_iter().chain(path.split_terminator('/')),
-        )
+        let names = [VERSIONS_DIRECTORY].into_iter().chain(path.split_terminator('/'));
+        lookup::descend(rows, self.root, names, None)
     }
 
     /// Returns the newest version in the archive.
@@ -182,21 +179,6 @@ impl Slot {
     }
 }
 
-/// Returns the inode to which `names` lead from `directory`.
-fn descend<'a>(
-    rows: &dyn Rows,
-    mut directory: Ino,
-    names: impl Iterator<Item = &'a str>,
-) -> Result<Option<Ino>, RowsError> {
-    for name in names {
-        match key::get(rows, &DentryKey::new(directory, name))? {
-            Some(Dentry { ino, .. }) => directory = ino,
-            None => return Ok(None),
-        }
-    }
-    Ok(Some(directory))
-}
-
 /// Returns the version that `ino` holds, if it is a regular file.
 fn read(rows: &dyn Rows, ino: Option<Ino>) -> Result<Option<Found>, RowsError> {
     let Some(ino) = ino else { return Ok(None) };
@@ -206,7 +188,7 @@ fn read(rows: &dyn Rows, ino: Option<Ino>) -> Result<Option<Found>, RowsError> {
 
 /// Returns the regular file at `path`.
 pub(crate) fn current(rows: &dyn Rows, path: &FsPath) -> Result<Option<Found>, RowsError> {
-    read(rows, descend(rows, Ino::ROOT, path.names())?)
+    read(rows, lookup::descend(rows, Ino::ROOT, path.names(), None)?)
 }
 
 /// Returns the version `id` at `path`, or the newest one. Outside versioned directories, each file is a null version.

@@ -3,12 +3,11 @@
 //! One lookup therefore tells whether a tree contains a versioned directory, and one at the root whether the cluster does.
 
 use gabion_protocol::ids::Ino;
-use gabion_protocol::limits::DEPTH_MAX;
 use gabion_protocol::messages::master::{RetentionMode, VERSIONS_DIRECTORY};
 
-use super::subdirectories;
+use super::{lookup, subdirectories};
 use crate::store::key::{
-    self, Deadline, DentryKey, Inode, InodeKey, Key as _, Total, TotalKey, Version, VersionedTree, VersionedTreeKey,
+    self, Deadline, DentryKey, InodeKey, Key as _, Total, TotalKey, Version, VersionedTree, VersionedTreeKey,
 };
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::Tx;
@@ -19,16 +18,8 @@ pub(crate) fn contains_versioned(rows: &dyn Rows, directory: Ino) -> Result<bool
 }
 
 /// Returns `directory` and all directories above it.
-fn way_up(rows: &dyn Rows, mut directory: Ino) -> Result<Vec<Ino>, RowsError> {
-    let mut way = vec![directory];
-    while directory != Ino::ROOT
-        && way.len() <= DEPTH_MAX
-        && let Some(inode) = key::get(rows, &InodeKey(directory))?.filter(Inode::has_name)
-    {
-        directory = inode.parent.ino;
-        way.push(directory);
-    }
-    Ok(way)
+fn way_up(rows: &dyn Rows, directory: Ino) -> Result<Vec<Ino>, RowsError> {
+    Ok([vec![directory], lookup::above(rows, directory)?].concat())
 }
 
 /// Adds `count` versioned directories to the rows from `directory` upwards, or subtracts them, as `change` does.

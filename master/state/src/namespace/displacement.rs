@@ -16,14 +16,10 @@ use crate::store::tx::{Tx, if_allowed};
 /// The most paths that are remembered **[format]**. One would not do, because a round may run between the two renames of a swap.
 const PATHS_MAX: usize = 4;
 
-fn path_of(rows: &dyn Rows, directory: Ino) -> Result<Option<FsPath>, RowsError> {
-    Ok(lookup::path_of(rows, directory)?.and_then(|path| FsPath::parse(&path).ok()))
-}
-
 /// Adds the current path of `directory` to `paths`.
 pub(crate) fn remember(tx: &Tx<'_>, directory: Ino, paths: &mut Vec<FsPath>) -> Result<(), RowsError> {
     if !tx.predates(Added::MirrorRecovery)
-        && let Some(path) = path_of(tx.rows(), directory)?
+        && let Some(path) = lookup::parsed_path_of(tx.rows(), directory)?
     {
         paths.retain(|known| *known != path);
         paths.push(path);
@@ -45,7 +41,7 @@ pub(crate) fn find(
             && !is_protected(other)?
         {
             let former = former.clone();
-            return Ok(path_of(rows, directory)?.map(|current| Displacement { former, current }));
+            return Ok(lookup::parsed_path_of(rows, directory)?.map(|current| Displacement { former, current }));
         }
     }
     Ok(None)

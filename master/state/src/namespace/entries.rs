@@ -47,6 +47,11 @@ pub(crate) fn find_directory(rows: &dyn Rows, path: &FsPath) -> Result<Ino, Appl
     }
 }
 
+/// Returns the path of `name` in `directory`. Refuses the command if that is too long.
+pub(crate) fn join(directory: &FsPath, name: &str) -> Result<FsPath, Refusal> {
+    directory.join(name).map_err(|_| Refusal::PathsTooLong)
+}
+
 /// Returns the path of the first `names` names of `path`.
 pub(crate) fn prefix(path: &FsPath, names: usize) -> FsPath {
     let mut prefix = path.clone();
@@ -176,8 +181,7 @@ pub(crate) fn removable(rows: &dyn Rows, path: &FsPath, recursive: bool) -> Resu
 
 /// Returns whether a directory has no entries.
 pub(crate) fn is_empty(rows: &dyn Rows, directory: Ino) -> Result<bool, RowsError> {
-    let prefix = DentryKey::prefix(directory);
-    Ok(rows.scan(&prefix, &key::prefix_end(&prefix), 1)?.is_empty())
+    Ok(!key::any(rows, &DentryKey::prefix(directory))?)
 }
 
 /// Refuses to remove the directory `ino` if it, or a directory below it, has a snapshot reference: its snapshots could

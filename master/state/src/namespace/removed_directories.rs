@@ -37,11 +37,7 @@ pub(super) fn remember(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, inode: &Inode) 
     // A program that uses a directory as a lock must not leave a row for each use.
     let is_young = tx.client_clocks().wall_ms.saturating_sub(inode.modified_ms) < YOUNG_MS;
     let earlier = RemovedDirectoryKey::prefix(path.clone());
-    let has_rows = |prefix: &[u8]| {
-        tx.rows()
-            .scan(prefix, &key::prefix_end(prefix), 1)
-            .map(|rows| !rows.is_empty())
-    };
+    let has_rows = |prefix: &[u8]| key::any(tx.rows(), prefix);
     let is_wanted =
         tx.command.edit.time.is_some() && keep_ms > 0 && !(is_young && has_rows(&earlier)?) || has_rows(&below)?;
     if !is_wanted || tx.get(&row)?.is_some() {

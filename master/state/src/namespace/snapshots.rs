@@ -290,7 +290,7 @@ pub(crate) fn lock(
 
 /// Returns the path of a live directory.
 fn path_of(rows: &dyn Rows, ino: Ino) -> Result<FsPath, RowsError> {
-    let path = lookup::path_of(rows, ino)?.and_then(|path| FsPath::parse(&path).ok());
+    let path = lookup::parsed_path_of(rows, ino)?;
     path.ok_or_else(|| key::corrupt(&InodeKey(ino).encode(), "it cannot be reached from the root directory"))
 }
 

@@ -124,7 +124,7 @@ fn page<K: Key<First = Ino>, T>(
         }
         for (row, value) in scanned {
             if let Some(ino) = history::inode_of(&row.row_key()).filter(|ino| Some(*ino) != directory) {
-                let live = lookup::path_of(rows, ino)?.and_then(|path| FsPath::parse(&path).ok());
+                let live = lookup::parsed_path_of(rows, ino)?;
                 let is_visible = |path: &FsPath| {
                     paths::allows(rows, Need::READ, path) || past::reach_of_present(rows, path) == Reach::Ancestor
                 };

@@ -2,7 +2,7 @@
 //!
 //! The prediction applies the real rules to a transaction that is then dropped, so it knows every reason for a refusal.
 
-use gabion_protocol::ids::{Ino, MasterId};
+use gabion_protocol::ids::Ino;
 use gabion_protocol::path::FsPath;
 
 use crate::features::wiring::load_context;
@@ -27,13 +27,8 @@ pub(crate) fn growth_left(rows: &dyn Rows, path: &FsPath, overwrites: bool) -> R
     }
     let (resolved, _) = symlinks::walk_visible(rows, path, FinalSymlink::Follow)?;
     let file = names::find(rows, &resolved.path)?.ino;
-    let unlogged = LogAt {
-        index: 0,
-        term: 0,
-        leader: MasterId(0),
-    };
     let content = key::require(rows, &InodeKey(file))?.file();
-    let Some((content, mut world)) = content.zip(load_context(rows, unlogged)?) else {
+    let Some((content, mut world)) = content.zip(load_context(rows, LogAt::default())?) else {
         return Ok(Some(left));
     };
     world.now = world.now.plus(DELAY_MS);

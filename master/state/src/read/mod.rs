@@ -41,7 +41,7 @@ pub use crate::chunks::chunk_lookup::{
     chunk, chunk_info, chunks, damage, damage_reports, damage_reports_after, damaged, degraded, drop_orders,
     drop_orders_in_turn, held, is_damaged, server, servers,
 };
-pub use crate::history::lookup::{cluster, entry, entry_at, is_upgraded, level, now, path_of, upload};
+pub use crate::history::lookup::{above, cluster, entry, entry_at, is_upgraded, level, now, path_of, upload};
 pub use crate::namespace::snapshots::Place;
 pub use about_snapshots::snapshots;
 pub use handles::{Opened, absolute, handle_of, inode, open, own_upload, stat_inode};

@@ -16,7 +16,7 @@ use super::reply::{MirrorRefusal, Refusal, VersionRefusal};
 use super::rows::{Batch, RowKey, Rows, RowsError};
 
 /// The position of a command in the log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LogAt {
     /// Log index.
     pub index: u64,

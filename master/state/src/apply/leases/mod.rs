@@ -8,7 +8,7 @@ use gabion_protocol::ids::{Incarnation, Ino};
 use gabion_protocol::messages::master::{AttributeFilter, Metadata};
 
 use crate::access::inodes;
-use crate::features::write_back::delegations;
+use crate::history::lookup;
 use crate::read::{Place, metadata};
 use crate::store::key::{
     self, Delegation, DelegationKey, DentryKey, InodeKey, Key as _, Revision, Subscriber, SubscriberKey,
@@ -59,7 +59,7 @@ pub fn leasable_path(rows: &dyn Rows, directory: Ino) -> Result<Option<Vec<Ino>>
     if !key::get(rows, &InodeKey(directory))?.is_some_and(|inode| inode.is_directory()) {
         return Ok(None);
     }
-    let mut path = delegations::above(rows, directory)?;
+    let mut path = lookup::above(rows, directory)?;
     path.reverse();
     path.push(directory);
     for ino in &path {

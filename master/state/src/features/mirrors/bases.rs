@@ -8,6 +8,7 @@ use crate::history;
 use crate::history::pins::Origin;
 use crate::namespace::snapshots;
 use crate::store::key::{Revision, SnapshotDeadlines, SnapshotKey, TotalKey};
+use crate::store::rows::RowsError;
 use crate::store::tx::{ApplyError, Tx, if_allowed};
 
 /// The purposes of the snapshots that stay until somebody removes them.
@@ -51,13 +52,7 @@ impl Bases {
         mirror: &str,
         at: Option<Revision>,
     ) -> Result<MirrorSnapshot, ApplyError> {
-        let mut row = SnapshotKey {
-            root: self.root,
-            name: format!("{purpose}-{mirror}-{}", tx.moment().0),
-        };
-        while tx.get(&row)?.is_some() {
-            row.name.push('0');
-        }
+        let row = free_row(tx, self.root, format!("{purpose}-{mirror}-{}", tx.moment().0))?;
         let snapshot = snapshots::insert_as_of(
             tx,
             &row,
@@ -85,4 +80,13 @@ impl Bases {
         }
         Ok(())
     }
+}
+
+/// Returns the key for a new snapshot of `root`. Its name is `name`, with as many zeros added as it takes to make it unique.
+pub(super) fn free_row(tx: &Tx<'_>, root: Ino, name: String) -> Result<SnapshotKey, RowsError> {
+    let mut row = SnapshotKey { root, name };
+    while tx.get(&row)?.is_some() {
+        row.name.push('0');
+    }
+    Ok(row)
 }

@@ -20,7 +20,8 @@ use super::spans::{self, Window};
 use super::{ends, nodes};
 use crate::history::diff::{self, DifferingNames};
 use crate::history::{self, lookup};
-use crate::store::key::{self, Body, Dentry, DentryKey, Inode, InodeKey, Key as _, Parent, Revision, TotalKey};
+use crate::namespace::entries::join;
+use crate::store::key::{self, Body, Dentry, DentryKey, Inode, InodeKey, Parent, Revision, TotalKey};
 use crate::store::reply::Refusal;
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::ApplyError;
@@ -108,10 +109,6 @@ struct Walk<'a> {
     reports_replicas: bool,
     changes: Vec<TreeChange>,
     last: Option<Cursor>,
-}
-
-fn join(directory: &FsPath, name: &str) -> Result<FsPath, Refusal> {
-    directory.join(name).map_err(|_| Refusal::PathsTooLong)
 }
 
 impl Walk<'_> {
@@ -423,8 +420,7 @@ impl Walk<'_> {
                 NAMES_MAX,
             );
         }
-        let from = key::after(&DentryKey::new(directory, after.unwrap_or_default()));
-        let to = key::prefix_end(&DentryKey::prefix(directory));
+        let (from, to) = DentryKey::range_after(directory, after.unwrap_or_default());
         let found = history::scan::<DentryKey>(self.rows, &from, &to, NAMES_MAX, Some(self.to))?;
         let next = found.get(NAMES_MAX - 1).map(|(row, _)| row.name.clone());
         let names = found

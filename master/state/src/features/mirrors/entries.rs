@@ -19,6 +19,7 @@ use crate::features::mirror_guard;
 use crate::features::versions::object_metadata::ObjectMetadata;
 use crate::files::uploads;
 use crate::history;
+use crate::namespace::entries::join;
 use crate::namespace::totals::Weight;
 use crate::namespace::{entries, names, symlinks};
 use crate::store::key::{self, AttributesKey, Body, DentryKey, Inode, InodeKey, Key as _, Revision, Total, TotalKey};
@@ -38,10 +39,6 @@ pub(super) struct Tree {
     /// The beginning of the names of parked entries.
     parked: String,
     pub(super) wall_ms: i64,
-}
-
-fn join(directory: &FsPath, name: &str) -> Result<FsPath, Refusal> {
-    directory.join(name).map_err(|_| Refusal::PathsTooLong)
 }
 
 impl Tree {

@@ -36,7 +36,7 @@ pub(super) fn free_name(tx: &Tx<'_>, directory: Ino, mut wanted: String) -> Resu
 fn relocate(tx: &mut Tx<'_>, ino: Ino, parent: Ino, name: &str) -> Result<(), ApplyError> {
     // A directory has only one name, so its path is not needed to find that.
     let (inode, weight) = entries::detach(tx, &FsPath::root(), ino)?;
-    let above = lookup::path_of(tx.rows(), parent)?.and_then(|path| FsPath::parse(&path).ok());
+    let above = lookup::parsed_path_of(tx.rows(), parent)?;
     if !above
         .and_then(|above| above.join(name).ok())
         .is_some_and(|path| weight.fits(&path))

@@ -8,7 +8,7 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{DEPTH_MAX, PATH_BYTES_MAX};
 use gabion_protocol::path::FsPath;
 
-use super::bases::Bases;
+use super::bases::{Bases, free_row};
 use super::kept::{self, Kept};
 use super::retained::retained_until;
 use super::sharing::{self, Original};
@@ -19,7 +19,7 @@ use crate::history::slot::Slot;
 use crate::namespace::{entries, names, snapshots};
 use crate::store::key::{
     self, AttributesKey, Body, Content, Deadline, DentryKey, Inode, InodeKey, Key as _, Mirror, Rescue, RescueKey,
-    RescueTask, SnapshotDeadlines, SnapshotKey, Total, TotalKey,
+    RescueTask, SnapshotDeadlines, Total, TotalKey,
 };
 use crate::store::rows::RowsError;
 use crate::store::tx::{ApplyError, Tx};
@@ -72,32 +72,14 @@ pub(super) fn advance(tx: &mut Tx<'_>, row: &mut Mirror, kept: &Kept, bases: Bas
 fn finish(tx: &mut Tx<'_>, rescue: Rescue, kept: &Kept, wall_ms: i64) -> Result<(), ApplyError> {
     if let Some((root, until)) = rescue.copies {
         kept.take_versions(tx, root)?;
-        let name = snapshot_name(tx, root)?;
+        let row = free_row(tx, root, SNAPSHOT.to_owned())?;
         let deadlines = SnapshotDeadlines {
             expiry: None,
             lock: Some(until),
         };
-        snapshots::insert_as_of(
-            tx,
-            &SnapshotKey { root, name },
-            (None, Origin::Mirror),
-            wall_ms,
-            deadlines,
-        )?;
+        snapshots::insert_as_of(tx, &row, (None, Origin::Mirror), wall_ms, deadlines)?;
     }
     Ok(())
-}
-
-/// Returns a free name for the snapshot of `root`. A client may have taken a snapshot while the directory was in the target.
-fn snapshot_name(tx: &Tx<'_>, root: Ino) -> Result<String, RowsError> {
-    let mut row = SnapshotKey {
-        root,
-        name: SNAPSHOT.to_owned(),
-    };
-    while tx.get(&row)?.is_some() {
-        row.name.push('0');
-    }
-    Ok(row.name)
 }
 
 /// Returns the end of the compliance retention of `inode`, unless that has passed.
@@ -108,10 +90,7 @@ fn retention(tx: &Tx<'_>, inode: &Inode, wall_ms: i64) -> Option<Deadline> {
 
 /// Requests tasks for some entries of a directory: for subdirectories, and for versions that Object Lock no longer covers.
 fn search(tx: &mut Tx<'_>, task: &RescueKey, after: &str, wall_ms: i64) -> Result<Option<RescueTask>, RowsError> {
-    let (from, to) = (
-        key::after(&DentryKey::new(task.ino, after)),
-        key::prefix_end(&DentryKey::prefix(task.ino)),
-    );
+    let (from, to) = DentryKey::range_after(task.ino, after);
     let found = history::scan::<DentryKey>(tx.base(), &from, &to, SEARCHED_MAX, Some(task.revision))?;
     for ino in found.iter().map(|(_, dentry)| dentry.ino) {
         let old = history::require(tx.base(), &InodeKey(ino), Some(task.revision))?;

@@ -24,6 +24,7 @@ use crate::access::paths::Need;
 use crate::access::protection;
 use crate::history::slot::{self, Slot};
 use crate::history::{lookup, pins, version_index};
+use crate::namespace::entries::join;
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::namespace::totals::{self, Weight};
 use crate::namespace::{audit, entries, names, quotas};
@@ -99,10 +100,6 @@ fn is_as_private(tx: &Tx<'_>, directory: Ino, other: Ino) -> Result<bool, RowsEr
 fn few_entries(tx: &Tx<'_>, directory: Ino) -> Result<Option<Vec<(DentryKey, Dentry)>>, RowsError> {
     let found = key::scan_prefix::<DentryKey>(tx.rows(), &DentryKey::prefix(directory), ENTRIES_MAX + 1)?;
     Ok((found.len() <= ENTRIES_MAX).then_some(found))
-}
-
-fn join(directory: &FsPath, name: &str) -> Result<FsPath, Refusal> {
-    directory.join(name).map_err(|_| Refusal::PathsTooLong)
 }
 
 impl Move<'_> {
@@ -234,7 +231,7 @@ impl Move<'_> {
         }
         // A mirror would see its directory half empty, and delete the files of its copy.
         for (end, _) in key::scan_prefix::<MirrorKey>(tx.rows(), MirrorKey::ALL, MIRRORS_MAX)? {
-            let path = lookup::path_of(tx.rows(), end.root)?.and_then(|path| FsPath::parse(&path).ok());
+            let path = lookup::parsed_path_of(tx.rows(), end.root)?;
             if path.is_some_and(|path| self.from.holds(&path)) {
                 return Err(Refusal::HasSnapshots {
                     path: self.from.clone(),

@@ -15,6 +15,7 @@ use super::successors::{self, change_attributes};
 use super::trees::Budget;
 use crate::access::paths::Need;
 use crate::history::slot::{self, Slot};
+use crate::namespace::entries::join;
 use crate::namespace::restore_cursors::{self, Cursor};
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::namespace::totals::{self, Weight};
@@ -47,10 +48,6 @@ pub(crate) fn step(tx: &mut Tx<'_>, source: Ino, to: &FsPath) -> Result<Outcome,
         Some(arrived) => names::answer(tx, &to, arrived),
         None => Ok(Outcome::Done),
     }
-}
-
-fn join(directory: &FsPath, name: &str) -> Result<FsPath, Refusal> {
-    directory.join(name).map_err(|_| Refusal::PathsTooLong)
 }
 
 /// Returns whether the directory `source` may be merged into `taken`. The objects of one bucket must not come under the policy of another.

@@ -11,16 +11,14 @@ use gabion_protocol::limits::BACKLOG_INODES_MAX;
 
 use super::delegations;
 use super::footprint::Footprint;
+use crate::history::lookup;
 use crate::store::key::{self, Backlog, BacklogKey, Delegation, DelegationKey, InodeKey, Key as _, LockHolderKey};
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::{ApplyError, Tx, at_most};
 
 /// Returns whether any delegation may have a stalled queue.
 pub(crate) fn exist(rows: &dyn Rows) -> Result<bool, RowsError> {
-    Ok(delegations::exist(rows)?
-        && !rows
-            .scan(BacklogKey::ALL, &key::prefix_end(BacklogKey::ALL), 1)?
-            .is_empty())
+    Ok(delegations::exist(rows)? && key::any(rows, BacklogKey::ALL)?)
 }
 
 /// Returns the backlog of `holder`, if its queue has stalled during the delegation of `root`.
@@ -63,7 +61,7 @@ pub(crate) fn inodes(
     for root in entries
         .into_iter()
         .chain([directory])
-        .chain(delegations::above(rows, directory)?)
+        .chain(lookup::above(rows, directory)?)
     {
         if let Some(Delegation::Here { holder, .. }) = key::get(rows, &DelegationKey(root))?
             && !holders.contains(&holder)
@@ -152,7 +150,7 @@ pub(super) fn end_removed(before: &dyn Rows, tx: &mut Tx<'_>, removed: Ino) -> R
         }
     }
     for (root, id) in ending {
-        delegations::end_below(tx, root, delegations::above(before, root)?)?;
+        delegations::end_below(tx, root, lookup::above(before, root)?)?;
         let mut holder = tx.require(&LockHolderKey(id))?;
         holder.write_back.delegations -= 1;
         tx.put(&LockHolderKey(id), &holder);

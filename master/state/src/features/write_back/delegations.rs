@@ -3,14 +3,14 @@
 //! The root therefore has a row exactly while any delegation exists. A climb from any directory can stop at the first row.
 
 use gabion_protocol::ids::{HolderId, Incarnation, Ino, SessionId};
-use gabion_protocol::limits::{DELEGATIONS_MAX, DEPTH_MAX};
+use gabion_protocol::limits::DELEGATIONS_MAX;
 use gabion_protocol::messages::master::{Defaults, Delegated};
 use gabion_protocol::path::FsPath;
 
 use crate::access::room;
 use crate::features::mirror_guard;
 use crate::history::slot::Slot;
-use crate::history::{pins, version_index};
+use crate::history::{lookup, pins, version_index};
 use crate::namespace::names;
 use crate::store::key::{
     self, Delegation, DelegationKey, InodeKey, Key as _, LockHolderKey, SessionHolder, SessionHolderKey,
@@ -27,22 +27,6 @@ pub fn exist(rows: &dyn Rows) -> Result<bool, RowsError> {
     Ok(key::get(rows, &DelegationKey(Ino::ROOT))?.is_some())
 }
 
-/// Returns the directories above `directory`, from its parent upwards. They end with the root unless it has been removed.
-///
-/// # Errors
-/// [`RowsError`] if the store fails or a row is damaged.
-pub fn above(rows: &dyn Rows, directory: Ino) -> Result<Vec<Ino>, RowsError> {
-    let (mut above, mut at) = (Vec::new(), directory);
-    while at != Ino::ROOT
-        && above.len() < DEPTH_MAX
-        && let Some(inode) = key::get(rows, &InodeKey(at))?.filter(|inode| inode.has_name())
-    {
-        at = inode.parent.ino;
-        above.push(at);
-    }
-    Ok(above)
-}
-
 /// Returns the delegated directories at or below `directory`, each with its holder.
 ///
 /// # Errors
@@ -53,7 +37,7 @@ pub fn at_or_below(rows: &dyn Rows, directory: Ino) -> Result<Vec<(Ino, HolderId
         Some(Delegation::Here { holder, .. }) => found.push((directory, holder)),
         Some(Delegation::Below(_)) => {
             for (delegated, holder) in all(rows)? {
-                if above(rows, delegated)?.contains(&directory) {
+                if lookup::above(rows, delegated)?.contains(&directory) {
                     found.push((delegated, holder));
                 }
             }
@@ -119,7 +103,7 @@ pub(crate) fn grant(
     if !is_suitable || tx.get(&DelegationKey(directory))?.is_some() || !has_room(tx)? {
         return Err(Refusal::NotDelegable.into());
     }
-    for ancestor in above(tx.rows(), directory)? {
+    for ancestor in lookup::above(tx.rows(), directory)? {
         let count = match tx.get(&DelegationKey(ancestor))? {
             Some(Delegation::Here { .. }) => return Err(Refusal::NotDelegable.into()),
             Some(Delegation::Below(count)) => count + 1,
@@ -150,7 +134,7 @@ pub(crate) fn describe(tx: &Tx<'_>, directory: Ino) -> Result<Delegated, ApplyEr
     let settings = tx.world.cluster.settings;
     Ok(Delegated {
         path: names::absolute(tx.rows(), directory, &FsPath::root())?,
-        above: above(tx.rows(), directory)?.into_iter().rev().collect(),
+        above: lookup::above(tx.rows(), directory)?.into_iter().rev().collect(),
         defaults: Defaults {
             replicas: settings.replicas,
             chunk_bytes: settings.chunk_bytes,
@@ -160,7 +144,7 @@ pub(crate) fn describe(tx: &Tx<'_>, directory: Ino) -> Result<Delegated, ApplyEr
 
 /// Ends the delegation of `directory`, which must exist.
 pub(crate) fn end(tx: &mut Tx<'_>, directory: Ino) -> Result<(), RowsError> {
-    let ancestors = above(tx.rows(), directory)?;
+    let ancestors = lookup::above(tx.rows(), directory)?;
     end_below(tx, directory, ancestors)
 }
 

@@ -6,7 +6,7 @@ use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
 
 use super::versions::{Version, VersionRole};
-use super::{DentryKey, Revision, Value, decode_postcard, versioned};
+use super::{DentryKey, Key, Revision, Value, after, decode_postcard, prefix_end, versioned};
 use crate::migrate::old_rows;
 
 /// Number of the first inode that is created after the root.
@@ -374,6 +374,11 @@ impl DentryKey {
     pub fn new(parent: Ino, name: &str) -> Self {
         let name = name.to_owned();
         Self { parent, name }
+    }
+
+    /// Returns the range of the keys of the entries in `parent` whose names come after `name`.
+    pub(crate) fn range_after(parent: Ino, name: &str) -> (Vec<u8>, Vec<u8>) {
+        (after(&Self::new(parent, name)), prefix_end(&Self::prefix(parent)))
     }
 }
 

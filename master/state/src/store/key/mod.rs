@@ -226,6 +226,11 @@ pub(crate) fn versioned<T: Serialize + ?Sized>(version: u8, value: &T) -> Vec<u8
     gabion_protocol::messages::encode_onto(bytes, value)
 }
 
+/// Returns whether the key of any row begins with `prefix`.
+pub(crate) fn any(rows: &dyn Rows, prefix: &[u8]) -> Result<bool, RowsError> {
+    Ok(!rows.scan(prefix, &prefix_end(prefix), 1)?.is_empty())
+}
+
 /// Encodes `value` alone as version 1, or with its `extension` as version 2.
 fn encode_extended(value: &impl Serialize, extension: Option<impl Serialize>) -> Vec<u8> {
     match extension {

@@ -10,9 +10,9 @@ use gabion_protocol::messages::master::mirrors::{Item, S3Place};
 use gabion_protocol::path::FsPath;
 
 use super::source::{BATCH, Candidates, Source};
-use crate::history;
+use crate::history::{self, lookup};
 use crate::migrate::levels::Added;
-use crate::store::key::{self, Attributes, AttributesKey, Dentry, DentryKey, InodeKey, Key as _, Revision, Takeover};
+use crate::store::key::{self, Attributes, AttributesKey, Dentry, DentryKey, InodeKey, Revision, Takeover};
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::Tx;
 
@@ -53,16 +53,7 @@ pub(super) fn s3_root(
     match &takeover.s3 {
         None => Ok(None),
         Some(S3Place::Parent) => Ok(key::get(rows, &InodeKey(root))?.map(|inode| inode.parent.ino)),
-        Some(S3Place::Inside(path)) => {
-            let mut directory = root;
-            for name in path.names() {
-                match history::get(rows, &DentryKey::new(directory, name), at)? {
-                    Some(dentry) => directory = dentry.ino,
-                    None => return Ok(None),
-                }
-            }
-            Ok(Some(directory))
-        }
+        Some(S3Place::Inside(path)) => lookup::descend(rows, root, path.names(), at),
     }
 }
 
@@ -83,10 +74,7 @@ fn entries(
             dentry.map(|dentry| (name, Some(FsPath::root()), dentry)),
         ));
     };
-    let (from, to) = (
-        key::after(&DentryKey::new(s3_root, after)),
-        key::prefix_end(&DentryKey::prefix(s3_root)),
-    );
+    let (from, to) = DentryKey::range_after(s3_root, after);
     let found = history::scan::<DentryKey>(rows, &from, &to, limit, Some(at))?.into_iter();
     Ok(Vec::from_iter(found.map(|(row, dentry)| {
         let path = inside.join(&row.name).ok().filter(|_| dentry.directory);

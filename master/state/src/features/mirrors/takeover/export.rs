@@ -11,11 +11,11 @@ use gabion_protocol::path::FsPath;
 pub use super::source::GuestSecrets;
 use super::source::{BATCH, Candidates, Source};
 use super::{buckets, guests, s3_keys, table};
-use crate::access::{guest_grants, keys};
+use crate::access::keys;
 use crate::features::mirror_guard;
 use crate::features::mirrors::changes::Budget;
 use crate::features::mirrors::ends;
-use crate::history;
+use crate::history::{self, lookup};
 use crate::store::key::{self, ClusterKey, InodeKey, Key, QuotaKey, Replaced, Revision, ScheduleKey};
 use crate::store::reply::{MirrorRefusal, Refusal};
 use crate::store::rows::{Rows, RowsError};
@@ -48,7 +48,7 @@ pub fn page<'a>(
         row,
         received_quotas: received_quotas.collect(),
         takeover,
-        path: guest_grants::path_of(rows, end.root)?.ok_or(Refusal::FileGone { file: end.root })?,
+        path: lookup::parsed_path_of(rows, end.root)?.ok_or(Refusal::FileGone { file: end.root })?,
         at: Revision(snapshot.revision),
         allowed_key: mirror.notes.allowed_key,
         secrets,

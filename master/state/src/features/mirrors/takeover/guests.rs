@@ -14,10 +14,11 @@ use gabion_protocol::path::FsPath;
 
 use super::source::{BATCH, Candidates, Source};
 use super::table::{self, relative};
-use crate::access::guest_grants::{self, below};
+use crate::access::guest_grants::below;
 use crate::access::keys;
 use crate::cluster::events;
 use crate::features::locks::holders;
+use crate::history::lookup;
 use crate::migrate::levels::Added;
 use crate::store::key::{AccessPolicyKey, KeyRestriction, KeyRestrictionKey, Takeover, TakeoverKey};
 use crate::store::rows::{Rows, RowsError};
@@ -172,7 +173,7 @@ fn change(tx: &mut Tx<'_>, holder: &Identity, edit: impl FnOnce(&mut KeyRestrict
 
 /// Moves the guests' grants if the directory has got another path.
 pub(super) fn follow_move(tx: &mut Tx<'_>, row: &TakeoverKey, takeover: &mut Takeover) -> Result<(), RowsError> {
-    let Some(path) = guest_grants::path_of(tx.rows(), row.root)?.filter(|path| *path != takeover.path) else {
+    let Some(path) = lookup::parsed_path_of(tx.rows(), row.root)?.filter(|path| *path != takeover.path) else {
         return Ok(());
     };
     for (place, _) in table::items(tx.rows(), row, ItemKind::Key)? {

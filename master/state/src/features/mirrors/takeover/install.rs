@@ -8,6 +8,7 @@ use gabion_protocol::path::FsPath;
 use super::{buckets, table};
 use crate::access::guest_grants;
 use crate::features::schedules;
+use crate::history::lookup;
 use crate::namespace::{names, quotas};
 use crate::store::key::{QuotaKey, Replaced, Takeover, TakeoverKey};
 use crate::store::rows::RowsError;
@@ -33,7 +34,7 @@ pub(super) fn run(
     let mut done = Readiness::default();
     let received = table::received(state);
     let (top, is_target) = match destination {
-        Destination::Target => (guest_grants::path_of(tx.rows(), row.root)?, true),
+        Destination::Target => (lookup::parsed_path_of(tx.rows(), row.root)?, true),
         Destination::Copy(path) => (Some(path.clone()), false),
     };
     let Some(top) = top.filter(|_| takeover.has_settings(received)) else {

@@ -9,8 +9,8 @@ use gabion_protocol::messages::master::mirrors::{
 
 use super::install::{self, Destination};
 use super::{buckets, guests, rehearsal, table};
-use crate::access::guest_grants;
 use crate::cluster::events;
+use crate::history::lookup;
 use crate::store::key::{self, Revision, Takeover, TakeoverKey};
 use crate::store::reply::{MirrorRefusal, Refusal};
 use crate::store::rows::{Rows, RowsError};
@@ -43,7 +43,7 @@ pub(in crate::features::mirrors) fn run(
             pairing: None,
             accepts_keys: false,
             s3: None,
-            path: guest_grants::path_of(tx.rows(), end.root)?.ok_or(Refusal::FileGone { file: end.root })?,
+            path: lookup::parsed_path_of(tx.rows(), end.root)?.ok_or(Refusal::FileGone { file: end.root })?,
             excluded: BTreeSet::new(),
             items: 0,
             progress: None,

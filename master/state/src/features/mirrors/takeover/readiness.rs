@@ -1,7 +1,6 @@
 //! Says what a promotion would take over, and what would be missing. It runs the promotion's own code, and drops the changes.
 
 use gabion_protocol::access::s3::{CREATED, KEYS_DIRECTORY};
-use gabion_protocol::ids::MasterId;
 use gabion_protocol::messages::master::DefaultAccess;
 use gabion_protocol::messages::master::mirrors::{Gap, Item, ItemKind, MirrorEnd, Omission, Readiness};
 
@@ -35,8 +34,7 @@ pub fn show(rows: &dyn Rows, end: MirrorEnd) -> Result<Readiness, ApplyError> {
             ),
         )),
         Some(takeover) => {
-            let (index, term, leader) = (0, 0, MasterId(0));
-            let world = load_context(rows, LogAt { index, term, leader })?.ok_or(MirrorRefusal::Unknown)?;
+            let world = load_context(rows, LogAt::default())?.ok_or(MirrorRefusal::Unknown)?;
             found = install::run(
                 &mut Tx::new(world, rows),
                 (&row, &takeover),

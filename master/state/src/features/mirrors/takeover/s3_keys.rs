@@ -15,6 +15,7 @@ use super::source::{BATCH, Candidates, Source};
 use super::{buckets, table};
 use crate::access::{guest_grants, inodes};
 use crate::cluster::events;
+use crate::history::lookup;
 use crate::namespace::names;
 use crate::store::key::{self, AttributesKey, Dentry, DentryKey, Key as _, Takeover, TakeoverKey};
 use crate::store::reply::Refusal;
@@ -151,9 +152,9 @@ fn served(rows: &dyn Rows, s3_root: Ino, asker: &Identity) -> Result<Vec<Served>
     if all.is_empty() || !inodes::allows(rows, s3_root, Right::Write)? {
         return Ok(found);
     }
-    let wanted = guest_grants::path_of(rows, s3_root)?;
+    let wanted = lookup::parsed_path_of(rows, s3_root)?;
     for (row, takeover) in all {
-        let Some(path) = guest_grants::path_of(rows, row.root)? else {
+        let Some(path) = lookup::parsed_path_of(rows, row.root)? else {
             continue;
         };
         let (own, bucket) = match &takeover.s3 {
@@ -167,7 +168,7 @@ fn served(rows: &dyn Rows, s3_root: Ino, asker: &Identity) -> Result<Vec<Served>
         let top = takeover
             .rehearsal
             .as_ref()
-            .map(|rehearsal| guest_grants::path_of(rows, rehearsal.top));
+            .map(|rehearsal| lookup::parsed_path_of(rows, rehearsal.top));
         let rehearsed = top
             .transpose()?
             .flatten()
