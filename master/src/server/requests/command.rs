@@ -90,7 +90,11 @@ impl Master {
             };
             let command = Self::logged_command(asker, call, Vec::new());
             // A command that needs a higher feature level must not keep the others out of the log.
-            let admitted = admitted.and(self.check_level(&command).await);
+            let admitted = match self.check_level(&command).await {
+                // A client follows a redirect only if it answers the whole request. Nothing has been logged yet.
+                Err(error) if error.code != ErrorCode::WrongVersion => return Err(error),
+                allowed => admitted.and(allowed),
+            };
             logged.extend(admitted.is_ok().then_some(command));
             admissions.push((request, admitted));
         }
