@@ -215,12 +215,13 @@ impl Context {
         self.has_acls.load(Ordering::Relaxed)
     }
 
-    /// Returns the number by which a command asks for `mode`. Without ACLs, the kernel has applied the `umask` already.
+    /// Returns the number by which a command asks for `mode`. Without ACLs, the kernel has applied the `umask` already,
+    /// so the program may have asked for no more than `mode`, and a default ACL must not add to it.
     pub(crate) fn new_mode(&self, mode: u32, umask: u32) -> u32 {
         if self.has_acls() {
             NewMode::masked(mode, umask).encode()
         } else {
-            mode
+            NewMode::chosen(mode).encode()
         }
     }
 
