@@ -311,7 +311,7 @@ fn print(report: &ChunkReport, format: Format) -> Result<(), Failure> {
 }
 
 pub(super) async fn repair(context: &Context, arguments: ChunkRepair) -> Result<(), Failure> {
-    let (chunk, format) = (arguments.chunk, arguments.printing.output);
+    let (chunk, format) = (arguments.chunk, arguments.applying.printing.output);
     let report = context.operator.inspect_chunk(chunk).await?;
     let live = report.copies.iter().filter(|copy| !is_in_transit(copy));
     let names: Vec<_> = live.map(|copy| text::printable(&copy.name)).collect();
@@ -323,7 +323,7 @@ pub(super) async fn repair(context: &Context, arguments: ChunkRepair) -> Result<
             names.join(", ")
         }
     ));
-    if !arguments.apply {
+    if !arguments.applying.apply {
         print(&report, format)?;
         return context.not_applied();
     }

@@ -4,6 +4,7 @@ use gabion_client::terminal::{Columns, Failure, Format};
 use gabion_protocol::messages::master::{SettingInfo, SettingMutability, SettingSource};
 use serde::Serialize;
 
+use crate::args::admin::access::Applying;
 use crate::args::admin::config::{Config, ConfigGet};
 use crate::context::Context;
 use crate::print::{print_json, print_record};
@@ -86,8 +87,8 @@ pub(crate) async fn run(context: &Context, command: Config) -> Result<(), Failur
     match command {
         Config::List(printing) => list(context, printing.output).await,
         Config::Get(args) => get(context, args).await,
-        Config::Set(set) => change(context, &set.key, Some(&set.value), set.apply, set.printing.output).await,
-        Config::Reset(reset) => change(context, &reset.key, None, reset.apply, reset.printing.output).await,
+        Config::Set(set) => change(context, &set.key, Some(&set.value), set.applying).await,
+        Config::Reset(reset) => change(context, &reset.key, None, reset.applying).await,
     }
 }
 
@@ -140,7 +141,8 @@ async fn get(context: &Context, args: ConfigGet) -> Result<(), Failure> {
 }
 
 /// Sets `key` to `value`, or resets it if that is `None`.
-async fn change(context: &Context, key: &str, value: Option<&str>, apply: bool, format: Format) -> Result<(), Failure> {
+async fn change(context: &Context, key: &str, value: Option<&str>, applying: Applying) -> Result<(), Failure> {
+    let (apply, format) = (applying.apply, applying.printing.output);
     let change = context.operator.change_setting(key, value, apply).await?;
     let differs = change.old != change.new;
     let record = ChangeRecord {

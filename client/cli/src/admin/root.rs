@@ -168,13 +168,13 @@ async fn status(context: &Context, format: Format) -> Result<(), Failure> {
     })
 }
 
-async fn retire(context: &Context, args: RootRetire) -> Result<(), Failure> {
+async fn retire(context: &Context, RootRetire { force, applying }: RootRetire) -> Result<(), Failure> {
     let before = context.operator.root_status().await?;
-    let status = StatusRecord::from(context.operator.retire_old_roots(args.force, args.apply).await?);
+    let status = StatusRecord::from(context.operator.retire_old_roots(force, applying.apply).await?);
     let (old, new) = (before.oldest, status.newest);
     let changed = status.oldest > old;
     let record = RetireRecord { changed, status };
-    print_json(args.printing.output, &record)?;
+    print_json(applying.printing.output, &record)?;
     if old == new {
         context.say(&format!(
             "nothing to change: only keys from root key {new} are accepted"

@@ -4,7 +4,8 @@ use clap::{Args, Subcommand};
 use gabion_protocol::ChunkId;
 use gabion_protocol::messages::master::ChunkProblem;
 
-use crate::args::common::{Printing, PrintingSizes};
+use super::access::Applying;
+use crate::args::common::PrintingSizes;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Chunk {
@@ -69,11 +70,8 @@ pub(crate) struct ChunkRepair {
     /// Chunk ID, as shown by `gabion chunks` or `gabion admin chunk list`
     #[arg(value_name = "ID")]
     pub(crate) chunk: ChunkId,
-    /// Make the change; without this option, only show the plan
-    #[arg(long)]
-    pub(crate) apply: bool,
     #[command(flatten)]
-    pub(crate) printing: Printing,
+    pub(crate) applying: Applying,
 }
 
 fn trouble(text: &str) -> Result<ChunkProblem, String> {

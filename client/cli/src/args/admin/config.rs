@@ -2,6 +2,7 @@
 
 use clap::{Args, Subcommand};
 
+use super::access::Applying;
 use crate::args::common::Printing;
 
 #[derive(Debug, Subcommand)]
@@ -36,7 +37,6 @@ Examples:
   gabion admin config get timing.lost")]
 pub(crate) struct ConfigGet {
     /// Name of the setting, for example timing.lost
-    #[arg(value_name = "KEY")]
     pub(crate) key: String,
     #[command(flatten)]
     pub(crate) printing: Printing,
@@ -56,16 +56,12 @@ Examples:
   gabion admin config set cluster.trash 7d --apply")]
 pub(crate) struct ConfigSet {
     /// Name of the setting, for example timing.lost
-    #[arg(value_name = "KEY")]
     pub(crate) key: String,
     /// The new value, written as in a configuration file
     #[arg(value_name = "VALUE", allow_negative_numbers = true)]
     pub(crate) value: String,
-    /// Make the change; without this option, only show the plan
-    #[arg(long)]
-    pub(crate) apply: bool,
     #[command(flatten)]
-    pub(crate) printing: Printing,
+    pub(crate) applying: Applying,
 }
 
 #[derive(Debug, Args)]
@@ -78,11 +74,7 @@ Examples:
   gabion admin config reset timing.lost --apply")]
 pub(crate) struct ConfigReset {
     /// Name of the setting, for example timing.lost
-    #[arg(value_name = "KEY")]
     pub(crate) key: String,
-    /// Make the change; without this option, only show the plan
-    #[arg(long)]
-    pub(crate) apply: bool,
     #[command(flatten)]
-    pub(crate) printing: Printing,
+    pub(crate) applying: Applying,
 }

@@ -29,7 +29,6 @@ pub(crate) struct DiskDrain {
     #[arg(value_name = "ID")]
     pub(crate) server: String,
     /// Directory of the disk, or its ID from `gabion admin disk list -o json`
-    #[arg(value_name = "DISK")]
     pub(crate) disk: String,
     /// Cancel the drain and return the disk to service
     #[arg(long, conflicts_with = "force")]

@@ -46,7 +46,6 @@ Examples:
   gabion admin holder evict 4711 --apply")]
 pub(crate) struct HolderEvict {
     /// ID of the holder, as shown by `gabion admin holder list`
-    #[arg(value_name = "ID")]
     pub(crate) id: u64,
     #[command(flatten)]
     pub(crate) applying: Applying,

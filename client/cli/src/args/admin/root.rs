@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use gabion_protocol::config::Span;
 
+use super::access::Applying;
 use crate::args::Printing;
 
 #[derive(Debug, Subcommand)]
@@ -59,9 +60,6 @@ pub(crate) struct RootRetire {
     /// Retire the root key even if clients or operators have recently used keys that were issued from it
     #[arg(long)]
     pub(crate) force: bool,
-    /// Make the change; without this option, only show the plan
-    #[arg(long)]
-    pub(crate) apply: bool,
     #[command(flatten)]
-    pub(crate) printing: Printing,
+    pub(crate) applying: Applying,
 }

@@ -114,7 +114,6 @@ pub(crate) struct AttributeName {
     #[arg(value_name = "PATH", value_parser = remote_path)]
     pub(crate) path: FsPath,
     /// Name of the attribute
-    #[arg(value_name = "NAME")]
     pub(crate) name: String,
 }
 
@@ -130,10 +129,8 @@ pub(crate) struct AttributeSet {
     #[arg(value_name = "PATH", value_parser = remote_path)]
     pub(crate) path: FsPath,
     /// Name of the attribute
-    #[arg(value_name = "NAME")]
     pub(crate) name: String,
     /// Value of the attribute [default: read from standard input]
-    #[arg(value_name = "VALUE")]
     pub(crate) value: Option<std::ffi::OsString>,
 }
 

@@ -49,7 +49,6 @@ Examples:
   gabion truncate 10GiB /disk.img")]
 pub(crate) struct Truncate {
     /// New size of the files, for example 0 or 64KiB
-    #[arg(value_name = "SIZE")]
     pub(crate) size: Size,
     /// Files to resize
     #[arg(value_name = "PATH", required = true, value_parser = remote_path)]

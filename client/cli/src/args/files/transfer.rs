@@ -225,7 +225,6 @@ Examples:
   gabion check --exclude '*.tmp' -o json photos /photos"))]
 pub(crate) struct Check {
     /// Local file or directory
-    #[arg(value_name = "LOCAL")]
     pub(crate) local: PathBuf,
     /// File or directory on the cluster
     #[arg(value_name = "REMOTE", value_parser = remote_path)]
