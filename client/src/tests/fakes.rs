@@ -812,8 +812,12 @@ impl State {
                 };
                 Ok(Response::LocatedFile { located, handle })
             }
-            // A resumable download asks for the generation of its file, and gets by without it.
-            Query::Metadata(_) => Err(WireError::new(ErrorCode::Protocol, "these masters report no metadata")),
+            // Files are only asked for by their inode.
+            Query::Metadata(MetadataQuery { base, .. }) => {
+                let file = self.files.values().find(|(entry, _)| entry.ino == base);
+                let gone = || WireError::new(ErrorCode::NotFound, format!("file {base} is gone"));
+                Ok(described(file.ok_or_else(gone)?.0.clone()))
+            }
             // A client asks for it whenever a request for chunks has timed out, and gets by without it.
             Query::Status => Err(WireError::new(ErrorCode::Protocol, "these masters report no status")),
             other => panic!("not expected: {other:?}"),

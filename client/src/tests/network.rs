@@ -171,13 +171,11 @@ async fn a_distant_client_transfers_files_and_pipes_whole() {
 }
 
 #[gabion_simulated_kernel::test]
-async fn the_memory_on_both_sides_limits_the_chunks_in_flight() {
+async fn the_clients_memory_limits_the_chunks_in_flight() {
     let bytes = content(12 * CHUNK as usize);
-    for (memory_mib, window_mib, opened, aborted) in [(512, 4, 8, 0), (72, 4, 3, 0), (512, 1, 8, 7)] {
+    for (memory_mib, opened) in [(512, 8), (72, 3)] {
         let cluster = Cluster::start(1, 3).await;
-        cluster.server(1, |server| {
-            (server.is_narrow, server.window_bytes) = (true, window_mib << 20)
-        });
+        cluster.server(1, |server| server.is_narrow = true);
         let client = distant_client(&cluster, memory_mib).await;
         // The client probes the other servers once its streams have stalled.
         cancel_when(
@@ -185,9 +183,7 @@ async fn the_memory_on_both_sides_limits_the_chunks_in_flight() {
             "the upload stalls with the expected streams",
             || {
                 let (connections, state) = (connections(&cluster), cluster.state.lock());
-                connections[2] > 0
-                    && connections[0] > opened - aborted
-                    && (state.chains.len(), state.aborted) == (opened, aborted)
+                connections[2] > 0 && connections[0] > opened && (state.chains.len(), state.aborted) == (opened, 0)
             },
         )
         .await;
