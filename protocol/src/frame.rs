@@ -10,7 +10,6 @@
 //! more than [`FrameLimits`] permit, and not even that before it has sent the header.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use tokio_util::codec::{Decoder, Encoder};
 
 use crate::limits::{HELLO_BYTES_MAX, MESSAGE_BYTES_MAX, PAYLOAD_BYTES_MAX};
 
@@ -266,78 +265,13 @@ fn frame_crc(header: &[u8], message: &[u8]) -> u32 {
     hash.finalize()
 }
 
-/// A codec for code that reads and writes whole frames. [`crate::net`] uses the same parser, but reads payloads
-/// straight into aligned buffers.
-#[derive(Debug, Clone, Copy)]
-pub struct FrameCodec {
-    limits: FrameLimits,
-}
-
-impl FrameCodec {
-    /// Returns a codec that accepts frames within `limits`.
-    #[must_use]
-    pub fn new(limits: FrameLimits) -> Self {
-        Self { limits }
-    }
-}
-
-impl Decoder for FrameCodec {
-    type Item = Frame;
-    type Error = FrameError;
-
-    fn decode(&mut self, bytes: &mut BytesMut) -> Result<Option<Frame>, FrameError> {
-        let Some(head) = Head::parse(bytes, self.limits)? else {
-            return Ok(None);
-        };
-        let whole = HEADER_BYTES + head.message_len + head.payload_len;
-        if bytes.len() < whole {
-            bytes.reserve(whole - bytes.len());
-            return Ok(None);
-        }
-        let header = bytes.split_to(HEADER_BYTES);
-        let message = bytes.split_to(head.message_len).freeze();
-        head.check(&header, &message)?;
-        Ok(Some(Frame {
-            kind: head.kind,
-            flags: head.flags,
-            stream: head.stream,
-            message,
-            payload: bytes.split_to(head.payload_len).freeze(),
-        }))
-    }
-
-    fn decode_eof(&mut self, bytes: &mut BytesMut) -> Result<Option<Frame>, FrameError> {
-        match self.decode(bytes)? {
-            Some(frame) => Ok(Some(frame)),
-            None if bytes.is_empty() => Ok(None),
-            None => Err(FrameError::Truncated),
-        }
-    }
-}
-
-impl Encoder<Frame> for FrameCodec {
-    type Error = FrameError;
-
-    fn encode(&mut self, frame: Frame, out: &mut BytesMut) -> Result<(), FrameError> {
-        check_len("message", frame.message.len(), self.limits.message)?;
-        check_len("payload", frame.payload.len(), self.limits.payload)?;
-        Head::write(
-            frame.kind,
-            frame.flags,
-            frame.stream,
-            &frame.message,
-            frame.payload.len(),
-            out,
-        );
-        out.extend_from_slice(&frame.payload);
-        Ok(())
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use super::*;
     use proptest::prelude::*;
+    use tokio::io::AsyncRead;
+
+    use super::*;
+    use crate::net::read_frames;
 
     fn frame(message: &[u8], payload: &[u8]) -> Frame {
         Frame {
@@ -351,8 +285,24 @@ mod tests {
 
     fn encoded(frame: Frame) -> BytesMut {
         let mut bytes = BytesMut::new();
-        FrameCodec::new(FrameLimits::FULL).encode(frame, &mut bytes).unwrap();
+        Head::write(
+            frame.kind,
+            frame.flags,
+            frame.stream,
+            &frame.message,
+            frame.payload.len(),
+            &mut bytes,
+        );
+        bytes.extend_from_slice(&frame.payload);
         bytes
+    }
+
+    /// Returns the frames that a connection finds in `source`.
+    fn read(source: impl AsyncRead + Unpin, limits: FrameLimits) -> Result<Vec<Frame>, FrameError> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
+        let mut frames = Vec::new();
+        runtime.block_on(read_frames(source, limits, |frame| frames.push(frame)))?;
+        Ok(frames)
     }
 
     #[test]
@@ -374,23 +324,17 @@ mod tests {
             Head::write(Kind::Hello, 0, 1, b"", 0, &mut bytes);
             bytes[16..20].copy_from_slice(&message.to_be_bytes());
             bytes[20..24].copy_from_slice(&payload.to_be_bytes());
-            let capacity = bytes.capacity();
-            let result = FrameCodec::new(FrameLimits::FULL).decode(&mut bytes);
+            let result = read(&bytes[..], FrameLimits::FULL);
             assert!(matches!(result, Err(FrameError::TooLong { .. })));
-            assert_eq!(bytes.capacity(), capacity);
         }
-        let mut bytes = encoded(frame(&[0; HELLO_BYTES_MAX], b""));
-        assert!(
-            FrameCodec::new(FrameLimits::HELLO).decode(&mut bytes).is_err(),
-            "hello limit"
-        );
+        let bytes = encoded(frame(&[0; HELLO_BYTES_MAX], b""));
+        assert!(read(&bytes[..], FrameLimits::HELLO).is_err(), "hello limit");
     }
 
     #[test]
     fn a_stranger_is_told_at_the_fourth_byte() {
-        let mut bytes = BytesMut::from(&b"GET "[..]);
         assert!(matches!(
-            FrameCodec::new(FrameLimits::FULL).decode(&mut bytes),
+            read(&b"GET "[..], FrameLimits::FULL),
             Err(FrameError::Magic(_))
         ));
     }
@@ -402,10 +346,7 @@ mod tests {
             let mut bytes = good.clone();
             bytes[bit / 8] ^= 1 << (bit % 8);
             // A longer length leaves the frame incomplete: the end of the connection then refuses it.
-            assert!(
-                FrameCodec::new(FrameLimits::FULL).decode_eof(&mut bytes).is_err(),
-                "bit {bit}"
-            );
+            assert!(read(&bytes[..], FrameLimits::FULL).is_err(), "bit {bit}");
         }
     }
 
@@ -415,9 +356,7 @@ mod tests {
             let mut all = encoded(frame(b"m", b"p"));
             all.truncate(prefix);
             all.extend_from_slice(&bytes);
-            let mut codec = FrameCodec::new(FrameLimits::HELLO);
-            while let Ok(Some(_)) = codec.decode(&mut all) {}
-            prop_assert!(all.capacity() <= 64 << 10);
+            let _ = read(&all[..], FrameLimits::HELLO);
         }
 
         #[test]
@@ -425,12 +364,8 @@ mod tests {
             let sent = frame(&message, &payload);
             let bytes = encoded(sent.clone());
             let (first, rest) = bytes.split_at(cut.index(bytes.len()));
-            let mut codec = FrameCodec::new(FrameLimits::FULL);
-            let mut buffer = BytesMut::from(first);
-            prop_assert!(codec.decode(&mut buffer).unwrap().is_none());
-            buffer.extend_from_slice(rest);
-            prop_assert_eq!(codec.decode(&mut buffer).unwrap(), Some(sent));
-            prop_assert!(buffer.is_empty());
+            let pieces = tokio::io::AsyncReadExt::chain(first, rest);
+            prop_assert_eq!(read(pieces, FrameLimits::FULL).unwrap(), vec![sent]);
         }
     }
 }

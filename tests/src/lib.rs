@@ -12,6 +12,7 @@
 //! | [`s3`] | an S3 gateway, and requests to it |
 //! | [`load`], [`ledger`] | work that goes on during a fault, and the account of it kept outside the cluster |
 //! | [`network`], [`disk`], [`damage`], [`proxy`] | faults: cut networks, full disks, flipped bits, lost replies, long ways |
+//! | [`codec`] | frames, for the proxies and the fuzzer |
 //! | [`syscalls`], [`clock`] | faults: system calls that fail, wall clocks that are wrong |
 //! | [`sample`], [`catalogue`], [`released`] | one of everything, a list of all there is, clusters that a release left behind |
 //! | [`content`], [`files`], [`wait`], [`skip`] | known bytes, waiting for events, tests that cannot run here |
@@ -32,6 +33,7 @@ pub mod binaries;
 pub mod catalogue;
 pub mod clock;
 pub mod cluster;
+pub mod codec;
 pub mod command;
 pub mod content;
 pub mod damage;

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{SinkExt, StreamExt};
-use gabion_protocol::frame::{Frame, FrameCodec, FrameLimits, Kind};
+use gabion_protocol::frame::{Frame, FrameLimits, Kind};
 use gabion_protocol::ids::RequestId;
 use gabion_protocol::messages::master::{
     Admin, Call, ChunkserverCall, CommandCall, Envelope, Op, Order, Reply, Response,
@@ -27,6 +27,8 @@ use tokio::runtime::Runtime;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::codec::{FramedRead, FramedWrite};
+
+use crate::codec::FrameCodec;
 
 /// What chunkservers bring when several writers append to one file: commands of these, in one message.
 pub const CARRIED: &str = "Append";

@@ -8,8 +8,9 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use bytes::BytesMut;
-use gabion_protocol::frame::{FrameCodec, FrameLimits, HEADER_BYTES, Head, Kind};
+use gabion_protocol::frame::{FrameLimits, HEADER_BYTES, Head, Kind};
 use gabion_protocol::net::read_frames;
+use gabion_tests::codec::FrameCodec;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio_util::codec::{Decoder as _, Encoder as _};
 
