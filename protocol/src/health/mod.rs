@@ -40,7 +40,7 @@ pub use network::{NetworkProblem, network_findings};
 pub use observations::{Observations, Subjects};
 pub use recovery::{RecoveryFacts, describe_overruled};
 pub use report::{FindingRecord, HealthRecord, render};
-pub use rules::{REPAIR_STALL_MAX, Thresholds, assess_status, findings, findings_with, has_repair_work, sort};
+pub use rules::{REPAIR_STALL_MAX, Thresholds, assess_status, findings, has_repair_work, sort};
 
 pub use crate::messages::master::{
     Activity, BackgroundWork, ChunkGroup, ChunkSummary, Event, EventPage, EventsFrom, Finding, FleetSummary,

@@ -45,13 +45,7 @@ impl Default for Thresholds {
 /// Returns what is wrong with the cluster that `overview` describes, the worst first. `age` is called with the code of
 /// each finding, and returns for how long it has stood.
 #[must_use]
-pub fn findings(overview: &Overview, thresholds: &Thresholds, age: impl FnMut(&str) -> Duration) -> Vec<Finding> {
-    findings_with(overview, &Observations::default(), thresholds, age)
-}
-
-/// As [`findings`], including those that follow from the leader's `observations`.
-#[must_use]
-pub fn findings_with(
+pub fn findings(
     overview: &Overview,
     observations: &Observations,
     thresholds: &Thresholds,
@@ -95,7 +89,7 @@ pub fn assess_status(status: Status, made_at_ms: i64) -> Overview {
         grace_max: Duration::ZERO,
         ..Thresholds::default()
     };
-    overview.findings = findings(&overview, &thresholds, |_| Duration::ZERO);
+    overview.findings = findings(&overview, &Observations::default(), &thresholds, |_| Duration::ZERO);
     overview
 }
 

@@ -99,7 +99,9 @@ fn low_master_disk(overview: &mut Overview) {
 pub(super) fn after(seconds: u64, fault: impl FnOnce(&mut Overview)) -> Overview {
     let mut overview = healthy(3);
     fault(&mut overview);
-    overview.findings = findings(&overview, &Thresholds::default(), |_| Duration::from_secs(seconds));
+    overview.findings = findings(&overview, &Observations::default(), &Thresholds::default(), |_| {
+        Duration::from_secs(seconds)
+    });
     overview
 }
 
@@ -268,7 +270,7 @@ const OBSERVED: &[(&str, u8, Observed)] = &[
 fn each_observation_has_a_finding_that_names_its_subject() {
     let observing = |observations: &Observations| {
         let mut overview = healthy(3);
-        overview.findings = findings_with(&overview, observations, &Thresholds::default(), |_| {
+        overview.findings = findings(&overview, observations, &Thresholds::default(), |_| {
             Duration::from_secs(60)
         });
         overview

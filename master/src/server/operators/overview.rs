@@ -342,7 +342,7 @@ impl Master {
                 .map_or(0, |open| overview.now.0.saturating_sub(open.since.0));
             now.saturating_sub(began).max(Duration::from_millis(logged))
         };
-        let mut findings = health::findings_with(overview, &observations, &thresholds, &mut age);
+        let mut findings = health::findings(overview, &observations, &thresholds, &mut age);
         // Chunks that the masters do not know are expected after a restore.
         if others.iter().any(|finding| finding.code == checks::RESTORE_OPEN.code) {
             findings.retain(|finding| finding.code != checks::CHUNKS_FORGOTTEN.code);
