@@ -138,15 +138,7 @@ impl Filesystem {
             if let Some(name) = names.find(|name| width.position_after(name) == position) {
                 return Ok(name.clone());
             }
-            after = Some(
-                page.entries
-                    .last()
-                    .filter(|_| page.more)
-                    .ok_or(Errno::ESTALE)?
-                    .entry
-                    .name
-                    .clone(),
-            );
+            after = Some(page.continuation().ok_or(Errno::ESTALE)?);
         }
     }
 
@@ -179,11 +171,7 @@ impl Filesystem {
             if is_answered {
                 return Ok(true);
             }
-            after = page
-                .entries
-                .last()
-                .filter(|_| page.more)
-                .map(|last| last.entry.name.clone());
+            after = page.continuation();
             if after.is_none() {
                 return if listing.is_partial {
                     Err(Errno::ENOSPC)

@@ -7,7 +7,7 @@ use gabion_client::{AttributeFilter, Error, ErrorCode, FsPath, Ino, Metadata, Me
 use gabion_protocol::limits::LIST_PAGE_MAX;
 
 use super::state::WriteBack;
-use super::tree::{Moment, Slot, Tree, continuation, only_name};
+use super::tree::{Moment, Slot, Tree, only_name};
 
 impl WriteBack {
     /// Returns whether the tree knows what is at `path` below `base`.
@@ -162,7 +162,7 @@ impl WriteBack {
                 },
                 page => page?,
             };
-            let next = continuation(&page);
+            let next = page.continuation();
             let overlaid = self.state.lock().tree.overlay(directory, after.as_deref(), page, asked);
             let Some(mut entries) = overlaid else { return Ok(None) };
             // A page whose entries have all been removed would give the caller no name to continue with.

@@ -98,11 +98,6 @@ pub(super) fn only_name(path: &FsPath) -> Option<&str> {
         .filter(|name| name.len() + 1 == path.as_str().len() && !path.is_in_snapshot())
 }
 
-/// Returns the name after which the next page begins, if there is one.
-pub(super) fn continuation(page: &MetadataPage) -> Option<String> {
-    Some(page.entries.last().filter(|_| page.more)?.entry.name.clone())
-}
-
 /// Returns the inode that `edit` removes, if it is a removal.
 pub(super) fn removed_by(edit: &Edit) -> Option<Ino> {
     match (&edit.action, &edit.options.precondition) {
@@ -309,7 +304,7 @@ impl Tree {
             .directories
             .get(&directory)
             .filter(|_| self.is_current(directory, asked))?;
-        let end = continuation(&page);
+        let end = page.continuation();
         let remaining = page
             .entries
             .into_iter()

@@ -475,8 +475,7 @@ pub(crate) fn entries_after<'a>(
                 .await,
         )?;
         Ok::<_, Error>(page.map(|page| {
-            let last = page.entries.last().filter(|_| page.more);
-            let next = last.map(|last| (names, Some(last.entry.name.clone()), filter));
+            let next = page.continuation().map(|after| (names, Some(after), filter));
             (stream::iter(page.entries.into_iter().map(Ok)), next)
         }))
     });

@@ -187,11 +187,11 @@ impl Files {
                 ));
             }
             archive.send().await?;
-            if let Some(last) = page.entries.last().filter(|_| page.more) {
+            if let Some(after) = page.continuation() {
                 waiting.push(Directory {
                     handle: (base, path.clone()),
                     name: name.clone(),
-                    after: Some(last.entry.name.clone()),
+                    after: Some(after),
                 });
             }
             let mut files = Vec::new();

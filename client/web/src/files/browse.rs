@@ -47,11 +47,7 @@ impl Files {
         self.require((&found.path, found.entry()?), READ | SEARCH, "list it")?;
         let (base, rest) = found.handle()?;
         let page = self.at(base).list(&rest, after, PAGE_LENGTH, filter()).await?;
-        let next = page
-            .entries
-            .last()
-            .filter(|_| page.more)
-            .map(|last| last.entry.name.clone());
+        let next = page.continuation();
         let is_live = !found.path.is_in_snapshot();
         let rows = page
             .entries

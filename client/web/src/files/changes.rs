@@ -124,8 +124,8 @@ impl Files {
             {
                 return Err(Problem::denied("delete what is in it", &path));
             }
-            if let Some(last) = page.entries.last().filter(|_| page.more) {
-                waiting.push((path.clone(), directory, Some(last.entry.name.clone())));
+            if let Some(after) = page.continuation() {
+                waiting.push((path.clone(), directory, Some(after)));
             }
             for below in page
                 .entries

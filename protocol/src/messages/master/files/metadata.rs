@@ -148,6 +148,15 @@ pub struct MetadataPage {
     pub more: bool,
 }
 
+impl MetadataPage {
+    /// Returns the name after which the next page begins, if there is one.
+    #[must_use]
+    pub fn continuation(&self) -> Option<String> {
+        let last = self.entries.last().filter(|_| self.more)?;
+        Some(last.entry.name.clone())
+    }
+}
+
 /// A part of [`Metadata`] that the masters compute only if a query asks for it. Masters that do not know it leave it out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
