@@ -2,9 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
-use std::fs::{create_dir_all, read, remove_file, write};
+use std::fs::{File, Permissions, create_dir_all, read, remove_file, set_permissions, write};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, UNIX_EPOCH};
 
 use gabion_client::procedures::transfer::{self, Act, Transfer};
 use gabion_client::procedures::{Control, Event, Filter, Selection, compare, download, snapshot, sync};
@@ -94,4 +96,43 @@ fn a_program_syncs_compares_restores_and_downloads_a_tree() {
     // A task of its own needs a future that is `Send`.
     let task = cluster.runtime().spawn(Box::pin(program));
     cluster.runtime().block_on(task).unwrap().unwrap();
+}
+
+#[test]
+fn a_file_that_changes_after_the_listing_does_not_get_its_old_metadata() {
+    let cluster = Cluster::plan().masters(1).start();
+    let (local, copy, remote) = (cluster.scratch("tree"), cluster.scratch("copy"), fs_path("/tree"));
+    let (source, stored) = (local.join("f"), fs_path("/tree/f"));
+    create_dir_all(&local).unwrap();
+    write(&source, "public").unwrap();
+    set_permissions(&source, Permissions::from_mode(0o644)).unwrap();
+    let listed = source.metadata().unwrap();
+    let client = cluster.runtime().block_on(connect(&cluster.access()));
+    let program = async move {
+        let (options, control) = (sync::Options::default().preserve(true), Control::new());
+        let plan = sync::plan(&client, sync::Direction::Up, &local, &remote, &options, &control).await?;
+        write(&source, "secret").unwrap();
+        let time = UNIX_EPOCH + Duration::from_secs(7);
+        File::open(&source).unwrap().set_modified(time).unwrap();
+        // The kernel's clock for change times advances only every few milliseconds.
+        let changed = |found: &std::fs::Metadata| (found.ctime(), found.ctime_nsec());
+        loop {
+            set_permissions(&source, Permissions::from_mode(0o600)).unwrap();
+            if changed(&source.metadata().unwrap()) != changed(&listed) {
+                break;
+            }
+        }
+        plan.apply(&control).await?.outcome.into_result()?;
+        let entry = client.stat(&stored).await?;
+        assert_eq!((entry.mode, entry.modified_ms), (0o600, 7000));
+
+        let options = transfer::Options::default().preserve(true);
+        let plan = download::plan(&client, &[stored.clone().into()], &copy, &options, &control).await?;
+        client.set_attributes(&stored, None, Some(9000)).await?;
+        let warnings = plan.apply(&control).await?.warnings;
+        assert!(warnings.concat().contains("has changed"), "{warnings:?}");
+        assert_eq!(copy.metadata().unwrap().mtime(), 9);
+        Ok::<_, Error>(())
+    };
+    cluster.runtime().block_on(Box::pin(program)).unwrap();
 }

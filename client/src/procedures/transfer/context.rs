@@ -1,5 +1,6 @@
 //! What all steps of one transfer share.
 
+use std::collections::HashMap;
 use std::fmt::Display;
 use std::path::Path;
 use std::sync::Arc;
@@ -11,6 +12,9 @@ use super::permissions::Cautions;
 use crate::Client;
 use crate::procedures::Control;
 use crate::procedures::compare::hashes::Hashes;
+use crate::procedures::tree::details::{Details, InodeId};
+use crate::procedures::tree::metadata::FileMetadata;
+use crate::procedures::tree::names::ATTRIBUTE_PREFIX;
 use crate::procedures::tree::place::Place;
 use crate::procedures::tree::remote_root::RemoteRoot;
 
@@ -23,6 +27,8 @@ pub(super) struct Context {
     /// The hashes of files on the cluster, if the transfer skips equal files.
     pub(super) hashes: Option<Arc<Hashes>>,
     pub(super) cautions: Mutex<Cautions>,
+    /// The new metadata of the local files that have changed between the listing and their upload.
+    pub(super) changed_sources: Mutex<HashMap<InodeId, FileMetadata>>,
     /// The target that the user has named. Nothing is written through a symlink below it.
     pub(super) named: Place,
     /// Where the named target leads, if it is on the cluster.
@@ -46,6 +52,19 @@ impl Context {
                 cautions.add_foreign_acl(|| source.to_string());
             }
         }
+    }
+
+    /// Returns the `listed` details of a local entry, with the metadata that it had when its upload began.
+    pub(super) fn as_uploaded(&self, listed: &Details) -> Details {
+        let mut details = listed.clone();
+        if let Some(metadata) = self.changed_sources.lock().get(&listed.inode) {
+            // These attributes record unusual names, and only the listing knows them.
+            let mut names = std::mem::take(&mut details.metadata.attributes.extended);
+            names.retain(|(name, _)| name.starts_with(ATTRIBUTE_PREFIX));
+            details.metadata.clone_from(metadata);
+            details.metadata.attributes.extended.extend(names);
+        }
+        details
     }
 
     /// Returns the local path that the user has named as the target.

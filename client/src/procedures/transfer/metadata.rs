@@ -46,14 +46,12 @@ struct Target<'a> {
 pub(super) async fn set_all(context: &Context, plan: &Plan, report: &Report) -> Result<Vec<String>, Error> {
     let (mut local, mut remote, mut losses) = (Vec::new(), Vec::new(), Vec::new());
     for (place, target) in targets(plan, report) {
-        let listed = (target.wanted.inode.1, target.wanted.metadata.mode);
+        let node = &target.step.node;
+        let listed = (target.wanted.inode.1, target.wanted.metadata.mode, node.modified_ms);
+        let has_changed = |copied: &Entry| (copied.ino.0, copied.mode, Some(copied.modified_ms)) != listed;
         match place {
             Place::Cluster(path) => remote.push((path, target)),
-            Place::Local(_)
-                if target
-                    .copied
-                    .is_some_and(|copied| (copied.ino.0, copied.mode) != listed) =>
-            {
+            Place::Local(_) if target.copied.is_some_and(has_changed) => {
                 losses.push(format!(
                     "cannot preserve the attributes of {place}: its source has changed since it was listed"
                 ));
@@ -161,7 +159,8 @@ fn set_local(path: &PinnedPath, step: &Step, people: &UserNames, losses: &mut Ve
 
 /// Sets all metadata of an entry on the cluster in one command.
 async fn set_remote(context: &Context, path: &FsPath, target: &Target<'_>) -> Result<(), Error> {
-    let (client, step, metadata) = (&context.client, target.step, &target.wanted.metadata);
+    let details = context.as_uploaded(target.wanted);
+    let (client, step, metadata) = (&context.client, target.step, &details.metadata);
     let expected = match (target.copied, &step.found) {
         (Some(copied), _) => copied.clone().into(),
         (None, Some(found)) if step.act == Act::Touch && step.node.first_name().is_none() => found.clone(),
@@ -176,7 +175,7 @@ async fn set_remote(context: &Context, path: &FsPath, target: &Target<'_>) -> Re
     let mut attributes = metadata.attributes.clone();
     let staying = current.attributes.extended.iter().filter(|(name, _)| {
         let is_replaced = metadata.attributes.extended.iter().any(|(wanted, _)| wanted == name);
-        !is_replaced && !target.wanted.removes(name, false) && name != EXACT_TIME
+        !is_replaced && !details.removes(name, false) && name != EXACT_TIME
     });
     attributes.extended.extend(staying.cloned());
     let mut update = AttributeUpdate {

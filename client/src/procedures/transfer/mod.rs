@@ -57,6 +57,7 @@ impl Transfer {
             control: Control::new(),
             hashes: None,
             cautions: std::mem::take(&mut plan.cautions).into(),
+            changed_sources: parking_lot::Mutex::default(),
             options,
             named,
             remote_root,

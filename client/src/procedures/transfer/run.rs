@@ -276,7 +276,7 @@ async fn copy(
         true => {
             Box::pin(send::send(
                 &context,
-                (&local, source.details.map(|details| details.inode)),
+                (&local, source.details.as_deref()),
                 &context.remote_root.locate(&remote)?,
                 bar,
             ))

@@ -12,12 +12,14 @@ use super::{changed, permissions};
 use crate::data::write::{LocalSource, resume_file, upload_file};
 use crate::local::acls;
 use crate::local::blocking::on_disk_thread;
+use crate::local::user_names::UserNames;
 use crate::procedures::compare::file_diff::is_same;
 use crate::procedures::compare::hashes::Hashes;
 use crate::procedures::control::Meter;
-use crate::procedures::tree::details::InodeId;
+use crate::procedures::tree::details::Details;
 use crate::procedures::tree::local;
 use crate::procedures::tree::lookup::find_or_nothing;
+use crate::procedures::tree::metadata::FileMetadata;
 use crate::{CreateOptions, Entry, Error, ErrorCode, FsPath};
 use gabion_protocol::permissions::{NewEntry, NewMode};
 
@@ -28,13 +30,13 @@ const COUNT_WAIT: Duration = Duration::from_secs(2);
 
 /// Stores the local file or pipe `source` as `target`. Returns its entry, and how many of its bytes were stored already.
 ///
-/// If its inode was `listed`, no other file is read. Otherwise a user could swap in a symlink, and get a copy of what only root can read.
+/// If its `details` were listed, no other file is read. Otherwise a user could swap in a symlink, and get a copy of what only root can read.
 ///
 /// # Errors
 /// [`Error`] if the file cannot be read or stored, has changed meanwhile, or if the user has stopped the command.
 pub(super) async fn send(
     context: &Context,
-    (source, listed): (&Path, Option<InodeId>),
+    (source, details): (&Path, Option<&Details>),
     target: &FsPath,
     bar: Meter,
 ) -> Result<(Entry, u64), Error> {
@@ -47,6 +49,7 @@ pub(super) async fn send(
         ..CreateOptions::default()
     };
     let (path, from_stdin) = (source.to_owned(), options.is_stdin(source));
+    let listed = details.map(|details| details.inode);
     // On a thread that may block, because a disk that does not answer must not delay the other uploads.
     let (has_false_size, access, file, before) = on_disk_thread(move || {
         let require_listed = |found: Option<&Metadata>| match listed == found.map(|found| (found.dev(), found.ino())) {
@@ -75,6 +78,15 @@ pub(super) async fn send(
         Ok((before.as_ref().is_some_and(is_false), access, file, before))
     })
     .await?;
+    // The listing may be hours old, and the new content must not get the permissions or the time of the old one.
+    if let (Some(details), Some(found)) = (details, &before)
+        && details.changed != Some((found.ctime(), found.ctime_nsec()))
+    {
+        let (path, found, namespaces) = (source.to_owned(), found.clone(), details.namespaces);
+        let read = move || FileMetadata::of_local(&path, &found, (&UserNames::here(), namespaces), &mut Vec::new());
+        let metadata = on_disk_thread(read).await?;
+        context.changed_sources.lock().insert(details.inode, metadata);
+    }
     let umask = client.state.config.umask;
     let asked = match access {
         Some(access) => permissions::for_copy(access, NewEntry::File, options.preserve, umask),

@@ -66,6 +66,8 @@ pub(crate) struct Details {
     pub(crate) metadata: FileMetadata,
     pub(crate) special: Option<SpecialFile>,
     pub(crate) inode: InodeId,
+    /// The change time of a local inode, in seconds and nanoseconds.
+    pub(crate) changed: Option<(i64, i64)>,
     /// Whether the inode has other names, which may lie outside the tree.
     pub(crate) has_other_names: bool,
     /// The first name of the same inode in the source, unless this is that name.
@@ -93,6 +95,7 @@ impl Details {
             metadata,
             special,
             inode: (found.dev(), found.ino()),
+            changed: Some((found.ctime(), found.ctime_nsec())),
             has_other_names: !found.is_dir() && found.nlink() > 1,
             first_name: None,
         }
@@ -120,6 +123,7 @@ impl Details {
             },
             special: posix.and_then(|posix| posix.special),
             inode: (0, entry.ino.0),
+            changed: None,
             has_other_names: !entry.is_directory() && posix.is_some_and(|posix| posix.links > 1),
             first_name: None,
         }
