@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use gabion_client::{Client, CopyOptions, CreateOptions, Role, TreeCopier};
-use gabion_protocol::messages::master::{KeyLimit, TopRow};
+use gabion_protocol::Ino;
+use gabion_protocol::messages::master::{AttributeFilter, Computed, KeyLimit, TopRow};
 use gabion_simulated_kernel::{self as kernel, disk};
 use tokio::time::sleep;
 
@@ -52,6 +53,7 @@ async fn create_set() {
 
 pub(super) async fn small_changes_overtake_the_copies_of_a_greedy_key() {
     const COPIES: usize = 32;
+    const SYNC_TIME: Duration = Duration::from_millis(5);
     form_small::<1>(&[]).await;
     create_set().await;
     // Each process sends its copies in batches.
@@ -63,7 +65,7 @@ pub(super) async fn small_changes_overtake_the_copies_of_a_greedy_key() {
         copiers.push(begun.expect("the name is free"));
     }
     let (other, same) = (connect("other").await, connect("greedy").await);
-    disk::set_sync_time(Duration::from_millis(5));
+    disk::set_sync_time(SYNC_TIME);
 
     let copy_all = join_all(
         copiers
@@ -71,19 +73,38 @@ pub(super) async fn small_changes_overtake_the_copies_of_a_greedy_key() {
             .map(|mut copier| async move { while copier.step().await.expect("no copy fails").is_none() {} }),
     );
     let is_over = Cell::new(false);
-    let copies = async || {
-        let names = cluster::admin()
-            .list_all(&path("/"))
+    // Returns the position in the log at which each entry of the root has appeared, if its name begins with `prefix`.
+    let positions = async |prefix: &str| {
+        let (root, filter) = (
+            cluster::admin().at(Ino::ROOT),
+            AttributeFilter::computed::<&str>(&[Computed::Revision], []),
+        );
+        let page = root
+            .list(&path("/"), None, 1000, filter)
             .await
             .expect("the root can be listed");
-        names.iter().filter(|entry| entry.name.starts_with("copy")).count()
+        let named = page
+            .entries
+            .into_iter()
+            .filter(|found| found.entry.name.starts_with(prefix));
+        Vec::from_iter(named.map(|found| found.revision.expect("it was asked for").changed))
     };
     let most_copies_during_a_change = async |client: &Client| {
         let mut most = 0;
         while !is_over.get() {
-            let (before, directory) = (copies().await, path(&format!("/{}", next_number())));
-            client.create_dir(&directory).await.expect("the name is free");
-            most = most.max(copies().await - before);
+            let asked = kernel::now();
+            let (before, name) = (positions("copy").await.len(), format!("change-{}-", next_number()));
+            // The simulation postpones threads. A late listing lacks copies that ended before the change was sent.
+            if kernel::now() - asked > SYNC_TIME {
+                continue;
+            }
+            client
+                .create_dir(&path(&format!("/{name}")))
+                .await
+                .expect("the name is free");
+            // Copies that follow the change in the log have not delayed it, however late this listing is answered.
+            let (change, copies) = (positions(&name).await[0], positions("copy").await);
+            most = most.max(copies.iter().filter(|copy| **copy < change).count() - before);
         }
         most
     };
@@ -96,10 +117,10 @@ pub(super) async fn small_changes_overtake_the_copies_of_a_greedy_key() {
         Box::pin(most_copies_during_a_change(&same)),
     );
     tracing::info!(of_other, of_same, "the copies have ended");
-    assert_eq!(copies().await, COPIES);
+    assert_eq!(positions("copy").await.len(), COPIES);
     // Two batches of two copies are in the log when a change arrives, and as many can share its sync.
     assert!(
-        of_other <= 8 && of_same <= 8,
+        (1..=8).contains(&of_other) && (1..=8).contains(&of_same),
         "changes waited for {of_other} and {of_same} copies"
     );
 }
