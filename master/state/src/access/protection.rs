@@ -6,6 +6,7 @@ use gabion_protocol::access::{Right, Rights};
 use gabion_protocol::ids::Ino;
 use gabion_protocol::path::FsPath;
 
+use super::inodes;
 use super::paths::Need;
 use crate::history::{pins, version_index};
 use crate::store::reply::Refusal;
@@ -16,6 +17,14 @@ pub(crate) fn right_to_destroy(tx: &Tx<'_>) -> Right {
     match tx.is_upgraded() {
         true => Right::Manage,
         false => Right::Write,
+    }
+}
+
+/// Refuses the command unless the sender may endanger the versions of the versioned directory `root`.
+pub(crate) fn require_for_versions(tx: &Tx<'_>, root: Ino) -> Result<(), ApplyError> {
+    match tx.is_upgraded() {
+        true => inodes::require(tx.rows(), root, Right::Manage),
+        false => Ok(()),
     }
 }
 

@@ -27,7 +27,7 @@ impl Hooks for Features {
         match intent {
             Intent::BeginWrite(ino) => mirror_guard::require_writable(tx.rows(), ino),
             Intent::MoveDirectory { source, to } => stand_ins::refuse_unfinished(tx, source, to),
-            Intent::ReduceReplicas(file) => retention::refuse_locked(tx, file),
+            Intent::ReduceReplicas(file) => retention::check_fewer_replicas(tx, file),
             Intent::LockSnapshot(directory) => mirror_guard::refuse_in_rehearsal(tx.rows(), directory),
         }
     }

@@ -5,7 +5,7 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::{RETENTION_MAX, Retention, RetentionMode};
 
 use super::is_ordinary;
-use crate::access::inodes;
+use crate::access::{inodes, protection};
 use crate::cluster::retention_limit;
 use crate::history::slot::Slot;
 use crate::history::version_index;
@@ -52,13 +52,14 @@ fn refuse_retained(tx: &Tx<'_>, version: &Version) -> Result<(), ApplyError> {
     })
 }
 
-/// Refuses the command if `file` is a locked version.
-pub(crate) fn refuse_locked(tx: &Tx<'_>, file: Ino) -> Result<(), ApplyError> {
+/// Refuses to give `file` fewer replicas if it is a version that is locked, or that the sender does not manage.
+pub(crate) fn check_fewer_replicas(tx: &Tx<'_>, file: Ino) -> Result<(), ApplyError> {
     let inode = tx.require(&InodeKey(file))?;
-    if let Some(version) = inode.version().filter(|_| inode.versions.is_some())
+    if let Some(version) = inode.version()
         && let Some(slot) = Slot::of_names(tx.rows(), inode.names())?
     {
         check_unlocked(tx, &slot, &version, false)?;
+        protection::require_for_versions(tx, slot.root)?;
     }
     Ok(())
 }

@@ -1,8 +1,8 @@
 //! A key that may only write cannot destroy snapshots, versions or the trash, and no client key can lock space for decades.
 
 use gabion_protocol::messages::master::{
-    DefaultRetention, FileTime, Mutation, MutationTimes, Retention, RetentionMode, RetentionPeriod, VersionAction,
-    VersionChange, VersionId,
+    Change, DefaultRetention, FileChange, FileTime, Mutation, MutationTimes, Retention, RetentionMode, RetentionPeriod,
+    VersionAction, VersionChange, VersionId,
 };
 use gabion_state::settings::SettingUpdate;
 
@@ -17,6 +17,17 @@ fn edit_at(at: &str, action: EditAction) -> ClientCommand {
 fn change_versions(at: &str, change: VersionChange) -> ClientCommand {
     let (path, change) = (path(at), AttributeChange::Versions(change));
     ClientCommand::ChangeAttributes { path, change }
+}
+
+fn set_attribute(at: &str, name: &str) -> ClientCommand {
+    let (name, value) = (name.to_owned(), b"value".to_vec());
+    let (path, change) = (path(at), AttributeChange::Set { name, value });
+    ClientCommand::ChangeAttributes { path, change }
+}
+
+fn keep_one_replica(file: Ino) -> ClientCommand {
+    let (lease, what) = (None, Change::SetReplicas { replicas: 1, from: 0 });
+    ClientCommand::ChangeFile(FileChange { file, lease, what })
 }
 
 fn delete_version(at: &str) -> ClientCommand {
@@ -69,6 +80,9 @@ fn only_a_manager_destroys_what_protects_the_files() {
             delete_version("/data/b/versioned/f"),
             delete_version("/data/plain/f"),
             edit_at("/data/suspended/f", EditAction::Version(VersionAction::AddMarkerWithoutTrash)),
+            set_attribute("/data/b/versioned", "s3-bucket.lifecycle"),
+            set_attribute("/data/suspended", "\0hidden:s3-bucket.policy"),
+            keep_one_replica(machine.ino("/data/b/versioned/f")),
             remove("/data/plain", true),
             edit_at("/data/plain/f", EditAction::Remove),
             ClientCommand::EmptyTrash { entries: vec![trashed(&machine, "/data/gone").unwrap()] },
@@ -88,6 +102,9 @@ fn only_a_manager_destroys_what_protects_the_files() {
 fn a_writer_still_removes_and_moves_what_stays_protected() {
     let (mut machine, mut job, _) = cluster(LEVEL, Right::Write);
     let ops = [
+        set_attribute("/data/plain", "s3-bucket.lifecycle"),
+        set_attribute("/data/b/versioned", "user.note"),
+        keep_one_replica(machine.ino("/data/plain/f")),
         rename("/data/plain", "/data/moved", false),
         discard("/data/moved"),
         remove("/data/empty", false),
