@@ -16,6 +16,7 @@ use gabion_protocol::limits::{BATCH_ROWS_MAX, BLOCK_BYTES};
 use gabion_protocol::messages::master::{
     AttributeChange, FoundChunk, SALVAGE_ATTRIBUTE, SalvageStep, SalvagedExtent, UNFINISHED_DIRECTORY, UploadOptions,
 };
+use gabion_protocol::path::FsPath;
 
 use crate::access::paths::Need;
 use crate::chunks;
@@ -24,12 +25,12 @@ use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::namespace::{attributes, names, targets};
 use crate::store::key::{ChunkKey, Extent, ExtentKey};
 use crate::store::reply::{Outcome, Refusal};
-use crate::store::tx::{ApplyError, Tx, at_most};
+use crate::store::tx::{ApplyError, Tx, at_most, if_allowed};
 
 /// The permission bits of a salvaged file. The original ones are lost, so only the owner may read it.
 const MODE: u32 = 0o600;
-/// The permission bits of the directories above salvaged files.
-const DIRECTORY_MODE: u32 = 0o755;
+/// The permission bits of the directories above salvaged files, whose names may have been private too.
+const DIRECTORY_MODE: u32 = 0o700;
 /// Most steps in a command: one for a file, and one for the chunks that have no place in it.
 const STEPS_MAX: usize = 2;
 
@@ -45,15 +46,29 @@ pub(crate) fn run(tx: &mut Tx<'_>, steps: &[SalvageStep], wall_ms: i64) -> Resul
         extend(tx, file, step, step.modified_ms.unwrap_or(wall_ms))?;
         if let Some(to) = &step.move_to {
             let above = to.parent_and_name().ok_or(Refusal::Root)?.0;
-            names::mkdir(tx, &above, true, DIRECTORY_MODE, wall_ms)?;
+            make_private_parents(tx, to, wall_ms)?;
+            names::mkdir(tx, &above, true, 0o755, wall_ms)?;
             names::rename(tx, &step.path, to, false)?;
         }
     }
     Ok(Outcome::Done)
 }
 
+/// Creates the missing directories above `path`. Until the upgrade is finished, the caller creates them with the mode 755.
+fn make_private_parents(tx: &mut Tx<'_>, path: &FsPath, wall_ms: i64) -> Result<(), ApplyError> {
+    if tx.is_upgraded()
+        && let Some((above, _)) = path.parent_and_name()
+        && if_allowed(names::find(tx.rows(), &above))?.is_none()
+    {
+        make_private_parents(tx, &above, wall_ms)?;
+        names::mkdir(tx, &above, true, DIRECTORY_MODE, wall_ms)?;
+    }
+    Ok(())
+}
+
 /// Creates the empty file of a first step.
 fn create(tx: &mut Tx<'_>, step: &SalvageStep, wall_ms: i64) -> Result<Ino, ApplyError> {
+    make_private_parents(tx, &step.path, wall_ms)?;
     let options = UploadOptions {
         replicas: Some(step.replicas),
         parents: true,

@@ -105,6 +105,17 @@ fn a_lost_chunk_is_adopted_once_and_repaired_like_any_other() {
 }
 
 #[test]
+fn the_names_of_salvaged_files_are_private() {
+    let (mut machine, mut client) = forgetful();
+    machine.apply(&Command::SetLevel { level: 6 }).0.unwrap();
+    let steps = [step("/s/by-path/home/a", 0, &[found(50, 3)])];
+    assert_eq!(salvage(&mut machine, &mut client, &steps), Ok(()));
+    for at in ["/s", "/s/by-path", "/s/by-path/home"] {
+        assert_eq!(read::stat(&machine.rows, &path(at)).unwrap().mode, 0o700, "{at}");
+    }
+}
+
+#[test]
 fn no_existing_file_is_changed() {
     let (mut machine, mut client) = forgetful();
     let before = client.put(&mut machine, "/f", 1);
