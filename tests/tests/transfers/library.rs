@@ -10,7 +10,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use gabion_client::procedures::transfer::{self, Act, Transfer};
 use gabion_client::procedures::{Control, Event, Filter, Selection, compare, download, snapshot, sync};
-use gabion_client::{Error, ErrorCode, snapshot_path};
+use gabion_client::{AttributeChange, Error, ErrorCode, snapshot_path};
 use gabion_tests::cluster::{Cluster, fs_path};
 use gabion_tests::load::connect;
 
@@ -132,6 +132,15 @@ fn a_file_that_changes_after_the_listing_does_not_get_its_old_metadata() {
         let warnings = plan.apply(&control).await?.warnings;
         assert!(warnings.concat().contains("has changed"), "{warnings:?}");
         assert_eq!(copy.metadata().unwrap().mtime(), 9);
+
+        remove_file(&copy).unwrap();
+        let plan = download::plan(&client, &[stored.clone().into()], &copy, &options, &control).await?;
+        let (owner, group) = (None, Some("another-group".to_owned()));
+        client
+            .change_attributes(&stored, AttributeChange::Owner { owner, group })
+            .await?;
+        let warnings = plan.apply(&control).await?.warnings;
+        assert!(warnings.concat().contains("has changed"), "{warnings:?}");
         Ok::<_, Error>(())
     };
     cluster.runtime().block_on(Box::pin(program)).unwrap();

@@ -27,7 +27,7 @@ pub(super) struct Context {
     /// The hashes of files on the cluster, if the transfer skips equal files.
     pub(super) hashes: Option<Arc<Hashes>>,
     pub(super) cautions: Mutex<Cautions>,
-    /// The new metadata of the local files that have changed between the listing and their upload.
+    /// The new metadata of the files that have changed between the listing and their transfer.
     pub(super) changed_sources: Mutex<HashMap<InodeId, FileMetadata>>,
     /// The target that the user has named. Nothing is written through a symlink below it.
     pub(super) named: Place,

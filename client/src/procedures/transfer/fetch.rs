@@ -11,8 +11,9 @@ use super::permissions;
 use crate::local::pinned_path::PinnedPath;
 use crate::procedures::compare::file_diff::is_same;
 use crate::procedures::control::Meter;
+use crate::procedures::tree::details::Details;
 use crate::procedures::tree::listing::Node;
-use crate::procedures::tree::local;
+use crate::procedures::tree::{local, lookup};
 use crate::{DownloadOptions, Entry, Error, ErrorCode, FsPath, ResumedDownload};
 
 /// Fetches `source` to the local file, pipe or device `named`. Returns its entry, and how many of its bytes were on
@@ -61,6 +62,14 @@ pub(super) async fn fetch(
     }
     let reader = context.client.open(source).await?;
     let entry = reader.entry().clone();
+    // The listing may be hours old, and the new content must not get the permissions or the time of the old one.
+    if let Some(details) = listed.details.as_deref() {
+        let (_, mut found) = lookup::follow(&context.client, source, details.keep).await?;
+        let now = Details::of_remote(&mut found, details.keep);
+        if entry.ino.0 != details.inode.1 || now.inode != details.inode || now.metadata != details.metadata {
+            context.changed_sources.lock().insert(details.inode, now.metadata);
+        }
+    }
     let replaced = found.filter(std::fs::Metadata::is_file);
     if let Some(hashes) = &context.hashes
         && options.resume

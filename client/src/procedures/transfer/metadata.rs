@@ -46,12 +46,10 @@ struct Target<'a> {
 pub(super) async fn set_all(context: &Context, plan: &Plan, report: &Report) -> Result<Vec<String>, Error> {
     let (mut local, mut remote, mut losses) = (Vec::new(), Vec::new(), Vec::new());
     for (place, target) in targets(plan, report) {
-        let node = &target.step.node;
-        let listed = (target.wanted.inode.1, target.wanted.metadata.mode, node.modified_ms);
-        let has_changed = |copied: &Entry| (copied.ino.0, copied.mode, Some(copied.modified_ms)) != listed;
         match place {
             Place::Cluster(path) => remote.push((path, target)),
-            Place::Local(_) if target.copied.is_some_and(has_changed) => {
+            // This also holds for the other names of a changed file.
+            Place::Local(_) if context.changed_sources.lock().contains_key(&target.wanted.inode) => {
                 losses.push(format!(
                     "cannot preserve the attributes of {place}: its source has changed since it was listed"
                 ));
