@@ -11,16 +11,14 @@ use gabion_protocol::{ChunkId, checksum};
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use rustix::io::Errno;
 
-use crate::storage::chunks::checked::block_crcs_in;
 use crate::storage::chunks::page_cache::drop_cache;
-use crate::storage::chunks::read::whole_blob;
 use crate::storage::error::{DiskError, is_lack};
 use crate::storage::index::Index;
 use crate::storage::index::record::Record;
 
 /// Compares the bytes of a small chunk with its record.
 pub(crate) fn check_blob(index: &Index, chunk: ChunkId, record: &Record) -> Result<ReplicaCheck, DiskError> {
-    match whole_blob(index, chunk, record.length) {
+    match index.whole_blob(chunk, record.length) {
         Ok(bytes) => Ok(bad_block(record, 0, &bytes).unwrap_or_else(|| check_whole(record))),
         Err(DiskError::Damaged { what, .. }) => Ok(ReplicaCheck::Damaged { offset: 0, what }),
         Err(DiskError::SetAside { what, .. }) => Ok(ReplicaCheck::Unreadable { what }),
@@ -148,7 +146,7 @@ fn read_full(file: &File, buffer: &mut [u8], at: u64, end: u64) -> Result<usize,
 
 /// Returns the first damage in `bytes`, which are the chunk's blocks from the offset `at` on.
 fn bad_block(record: &Record, at: u64, bytes: &[u8]) -> Option<ReplicaCheck> {
-    let bad = checksum::first_bad_block(bytes, block_crcs_in(record, &(at..at + bytes.len() as u64)))?;
+    let bad = checksum::first_bad_block(bytes, record.crcs_in(&(at..at + bytes.len() as u64)))?;
     Some(damaged(at + (bad * BLOCK_BYTES) as u64, "block checksum mismatch"))
 }
 

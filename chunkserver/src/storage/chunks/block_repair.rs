@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use gabion_protocol::{ChunkId, ReplicaNumber};
 
-use super::checked::{block_crcs_in, has_sound_checksums};
+use super::checked::has_sound_checksums;
 use super::data_dirs::chunk_path;
 use super::lock::ChunkLock;
 use super::lookup::Found;
@@ -98,7 +98,7 @@ impl BlockRepair {
     pub(crate) async fn replace(&mut self, block: Packet) -> Result<(), DiskError> {
         let (chunk, offset, disk) = (self.chunk, block.offset, &self.found.disk);
         let range = offset..offset + block.bytes().len() as u64;
-        if range.end > self.found.record.length || block.crcs() != block_crcs_in(&self.found.record, &range) {
+        if range.end > self.found.record.length || block.crcs() != self.found.record.crcs_in(&range) {
             let what = format!("the block at offset {offset} does not have the checksum that is stored for it");
             return Err(DiskError::Mismatch { chunk, what });
         }

@@ -9,7 +9,6 @@ use std::path::Path;
 use bytes::Bytes;
 use gabion_protocol::ChunkId;
 use gabion_protocol::checksum::combine_blocks;
-use gabion_protocol::limits::BLOCK_BYTES;
 use rustix::fs::Advice;
 
 use super::data_dirs::chunk_path;
@@ -24,12 +23,6 @@ pub(super) fn has_sound_checksums(record: &Record) -> bool {
     record.length > 0 && combine_blocks(&record.crcs, record.length) == record.crc
 }
 
-/// Returns the stored CRCs of `range`, which consists of whole blocks of the chunk.
-pub(in crate::storage) fn block_crcs_in<'a>(record: &'a Record, range: &Range<u64>) -> &'a [u32] {
-    let block = |offset: u64| offset.div_ceil(BLOCK_BYTES as u64) as usize;
-    &record.crcs[block(range.start)..block(range.end)]
-}
-
 impl Found {
     /// Returns `range` of this replica of `chunk`. The range consists of whole blocks.
     ///
@@ -37,7 +30,7 @@ impl Found {
     /// [`DiskError`] if any of the blocks cannot be read or does not match its CRC. The replica is not set aside for that.
     pub(super) async fn read_checked(&self, chunk: ChunkId, range: Range<u64>) -> Result<Packet, DiskError> {
         let (path, place) = (chunk_path(&self.disk.dir, chunk), self.record.place);
-        let crcs = block_crcs_in(&self.record, &range).to_vec();
+        let crcs = self.record.crcs_in(&range).to_vec();
         let read = move |index: &Index| {
             let bytes = match place {
                 Place::File => read_file(&path, &range).map_err(|error| DiskError::io("read", &path, error))?,

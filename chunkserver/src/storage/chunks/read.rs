@@ -13,7 +13,7 @@ use gabion_protocol::messages::data::ReplicaRecord;
 use gabion_protocol::{ChunkId, ReplicaId, ReplicaNumber};
 use rustix::fs::{Advice, OFlags};
 
-use super::checked::{block_crcs_in, has_sound_checksums};
+use super::checked::has_sound_checksums;
 use super::data_dirs::chunk_path;
 use super::handle_cache::Entry;
 use super::load::unless_stalled;
@@ -23,7 +23,6 @@ use crate::storage::checks::listing::described;
 use crate::storage::chunks::write::Packet;
 use crate::storage::disks::disk::Disk;
 use crate::storage::error::DiskError;
-use crate::storage::index::Index;
 use crate::storage::index::record::{Place, Record, State};
 use crate::storage::scheduler::Work;
 use crate::storage::store::Store;
@@ -47,7 +46,7 @@ impl Blocks {
     fn new(record: &Record, range: &Range<u64>, data: Data) -> Self {
         Self {
             offset: range.start,
-            crcs: block_crcs_in(record, range).to_vec(),
+            crcs: record.crcs_in(range).to_vec(),
             chunk_length: record.length,
             chunk_crc: record.crc,
             data,
@@ -227,7 +226,7 @@ impl Store {
         let (slot, reading) = (disk.scheduler.small(), Arc::clone(disk));
         let read = disk.read_index(&disk.reads, move |index| {
             let _working = (slot, reading.scheduler.measure(Work::Transfer(length)));
-            let whole = whole_blob(index, chunk, length)?;
+            let whole = index.whole_blob(chunk, length)?;
             if reading.scheduler.is_hard_disk() {
                 index.read_ahead(chunk);
             }
@@ -314,16 +313,6 @@ fn covering_blocks(chunk: ChunkId, record: &Record, offset: u64, length: u32) ->
     let most = READ_BYTES_MAX as u64 / block;
     let end = (offset + u64::from(length.max(1))).div_ceil(block).min(first + most);
     Ok(first * block..(end * block).min(record.length))
-}
-
-/// Returns the bytes of a small chunk, and checks that they have this `length`.
-pub(in crate::storage) fn whole_blob(index: &Index, chunk: ChunkId, length: u64) -> Result<Bytes, DiskError> {
-    let bytes = index.blob(chunk)?;
-    if bytes.len() as u64 == length {
-        return Ok(bytes);
-    }
-    let what = format!("its stored data has {} bytes instead of {length}", bytes.len());
-    Err(DiskError::Damaged { chunk, what })
 }
 
 /// Opens the file of a sealed chunk and checks its length.

@@ -271,6 +271,16 @@ impl Index {
         self.blob_range(chunk, &(0..u64::MAX))
     }
 
+    /// As [`Self::blob`], and checks that the bytes have this `length`.
+    pub(super) fn whole_blob(&self, chunk: ChunkId, length: u64) -> Result<Bytes, DiskError> {
+        let bytes = self.blob(chunk)?;
+        if bytes.len() as u64 == length {
+            return Ok(bytes);
+        }
+        let what = format!("its stored data has {} bytes instead of {length}", bytes.len());
+        Err(DiskError::Damaged { chunk, what })
+    }
+
     /// As [`Self::blob`], but reads only the bytes in `range`.
     pub(crate) fn blob_range(&self, chunk: ChunkId, range: &Range<u64>) -> Result<Bytes, DiskError> {
         let mut last = None;

@@ -21,6 +21,7 @@
 //!
 //! The record's own CRC covers what lies between RocksDB's checksums and this program's memory.
 
+use std::ops::Range;
 use std::path::Path;
 
 use bytes::{Buf, BufMut};
@@ -137,6 +138,12 @@ pub struct Record {
 }
 
 impl Record {
+    /// Returns the stored CRCs of `range`, which consists of whole blocks of the chunk.
+    pub(crate) fn crcs_in(&self, range: &Range<u64>) -> &[u32] {
+        let block = |offset: u64| offset.div_ceil(BLOCK_BYTES as u64) as usize;
+        &self.crcs[block(range.start)..block(range.end)]
+    }
+
     pub(crate) fn encode(&self) -> Vec<u8> {
         debug_assert_eq!(self.crcs.len() as u64, self.length.div_ceil(BLOCK_BYTES as u64));
         let mut out = Vec::with_capacity(FIXED_BYTES + self.crcs.len() * 4 + self.hint.0.len());
