@@ -23,7 +23,7 @@ use serde_json::{Map, Value, json};
 use crate::cluster::{Cluster, fs_path};
 use crate::json::{query_json, text};
 use crate::released::{Release, V0_4_0};
-use crate::sample::{level2, level3, level4};
+use crate::sample::{level2, level3};
 use crate::{content, seconds};
 
 /// All of it.
@@ -75,7 +75,7 @@ pub fn of_release(cluster: &Cluster, release: Release) -> Value {
     if level >= level3::LEVEL {
         all["administration"] = administration::all(cluster);
     }
-    if level >= level4::LEVEL {
+    if level >= protection::LEVEL {
         all["protection"] = protection::all(cluster, &all["tree"], scheduled);
     }
     if all["tree"].get("/s3").is_some() {

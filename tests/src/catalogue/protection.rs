@@ -7,6 +7,9 @@ use crate::cluster::Cluster;
 use crate::json::{query_json, text};
 use crate::sample::level4::versions;
 
+/// The feature level from which a catalogue has this part.
+pub(super) const LEVEL: u32 = 4;
+
 /// Returns all of it, given the cluster's tree and its scheduled snapshots, the oldest first.
 pub(super) fn all(cluster: &Cluster, live: &Value, scheduled: Vec<Value>) -> Value {
     let versioned = versions::DIRECTORIES
