@@ -1,8 +1,31 @@
-//! Times that people type and read. They are in the local zone, and show their offset. JSON uses [`crate::text::rfc3339`].
+//! Times that people type and read. They are in the local zone, and show their offset. JSON has them in UTC.
+
+use std::fmt;
 
 use jiff::civil::DateTime;
 use jiff::tz::{AmbiguousOffset, TimeZone};
 use jiff::{Timestamp, Zoned};
+use serde::{Serialize, Serializer};
+
+/// A time in milliseconds since 1970, written as one word in RFC 3339. People see it in the local zone, and JSON has it in UTC.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Moment(pub i64);
+
+impl fmt::Display for Moment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let time = clamped(self.0);
+        match TimeZone::system().to_offset(time) {
+            offset if offset.is_zero() => write!(f, "{time}"),
+            offset => write!(f, "{}", time.display_with_offset(offset)),
+        }
+    }
+}
+
+impl Serialize for Moment {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(&clamped(self.0))
+    }
+}
 
 /// Returns the milliseconds since 1970 of a date or time in ISO 8601. Without an offset, it is in the local zone.
 ///

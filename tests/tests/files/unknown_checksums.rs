@@ -89,6 +89,11 @@ fn restores_undo_a_change_that_keeps_the_checksum() {
     in_tokyo(&format!("versions restore /versioned --at {local}Z")).fails(2, &["in the future"]);
     let listed = in_tokyo("list /d").ok().text();
     assert!(listed.contains("2020-01-01 09:00:00+09:00"), "{listed}");
+    for line in ["stat /d/image", "snapshot list"] {
+        assert!(in_tokyo(line).ok().text().contains("+09:00"), "{line}");
+        let json = in_tokyo(&format!("{line} -o json")).ok().text();
+        assert!(json.contains("Z\"") && !json.contains("+09:00"), "{json}");
+    }
 }
 
 /// Compaction moves a file's bytes into another chunk, and does not change the file.

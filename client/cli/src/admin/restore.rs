@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use gabion_client::procedures::salvage;
+use gabion_client::terminal::time::Moment;
 use gabion_client::terminal::{Failure, Format, Output, text};
 use gabion_protocol::ErrorCode;
 use gabion_protocol::messages::master::RestoreStatus;
@@ -18,8 +19,8 @@ const POLL: Duration = Duration::from_millis(500);
 #[derive(Serialize)]
 struct StatusRecord<'a> {
     timeline: u32,
-    restored: String,
-    state_of: Option<String>,
+    restored: Moment,
+    state_of: Option<Moment>,
     open: bool,
     silent_servers: &'a [String],
     comparing_servers: &'a [String],
@@ -79,8 +80,8 @@ pub(crate) async fn status(context: &Context, arguments: recovery::RestoreStatus
     if format == Format::Json {
         let record = StatusRecord {
             timeline: status.timeline.0,
-            restored: text::rfc3339(status.restored_ms),
-            state_of: status.state_of_ms.map(text::rfc3339),
+            restored: Moment(status.restored_ms),
+            state_of: status.state_of_ms.map(Moment),
             open: status.is_open,
             silent_servers: &status.silent,
             comparing_servers: &status.comparing,
@@ -105,13 +106,11 @@ pub(crate) async fn status(context: &Context, arguments: recovery::RestoreStatus
 }
 
 fn summary(status: &RestoreStatus, missing: u64) -> Vec<String> {
-    let state = status
-        .state_of_ms
-        .map(|ms| format!("their state as of {}", text::rfc3339(ms)));
+    let state = status.state_of_ms.map(|ms| format!("their state as of {}", Moment(ms)));
     let state = state.unwrap_or_else(|| "an empty state".to_owned());
     let mut lines = vec![format!(
         "At {}, the masters were restored to {state}.",
-        text::rfc3339(status.restored_ms)
+        Moment(status.restored_ms)
     )];
     lines.extend(doubts(status));
     lines.push(match missing {

@@ -2,6 +2,7 @@
 
 use gabion_client::Error;
 use gabion_client::procedures::mirror::{self, End, Goal, MirrorInfo, MirrorRole, Stage};
+use gabion_client::terminal::time::Moment;
 use gabion_client::terminal::{Failure, Output, text};
 use gabion_protocol::process::wall_ms;
 use gabion_protocol::text::rough_span;
@@ -122,7 +123,7 @@ pub(super) async fn promote(context: &Context, change: Change) -> Result<(), Fai
     let mut end = find_managed(context, &change.name).await?;
     mirror::check_promotion(&end)?;
     let MirrorInfo { path, state, .. } = end.info().clone();
-    let (time, lag) = (text::rfc3339(state.synced_ms()), rough_span(state.lag(wall_ms())));
+    let (time, lag) = (Moment(state.synced_ms()), rough_span(state.lag(wall_ms())));
     let unfinished = state
         .round
         .as_ref()
@@ -166,7 +167,7 @@ pub(super) async fn switch(context: &Context, Switch { change, link }: Switch, g
         .peer(&peer::connect(context, &link.peer, link.bwlimit.0).await?)
         .await?;
     let (here, there) = (local.info().path.clone(), peer.info().path.clone());
-    let common = text::rfc3339(peer.info().state.synced_ms());
+    let common = Moment(peer.info().state.synced_ms());
     let plan = mirror::plan_switch(local.clone(), peer, goal)?;
     if plan.stages().is_empty() {
         context.say("this cluster is the source already");

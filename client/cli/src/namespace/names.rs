@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::OptionFuture;
 use gabion_client::procedures::parts::Targets;
+use gabion_client::terminal::time::Moment;
 use gabion_client::terminal::{Failure, Output, Tally, or_dash, text};
 use gabion_client::{DirOptions, Removed, Trashed, Walk};
 use gabion_protocol::messages::master::{AttributeFilter, Attributes, Entry, EntryKind, FileVersion};
@@ -152,7 +153,7 @@ fn describe(path: &FsPath, entry: &Entry, attributes: &Attributes, exact: bool) 
     }
     lines.extend([
         ("mode", format!("{:04o} ({})", entry.mode, text::mode(entry.mode))),
-        ("modified", text::rfc3339(entry.modified_ms)),
+        ("modified", Moment(entry.modified_ms).to_string()),
         ("inode", entry.ino.to_string()),
     ]);
     if !(attributes.owner.is_empty() && attributes.group.is_empty()) {
@@ -398,6 +399,7 @@ mode      0644 (rw-r--r--)
 modified  1970-01-01T00:00:01.5Z
 inode     7
 ";
+        let expected = expected.replace("1970-01-01T00:00:01.5Z", &Moment(1_500).to_string());
         let none = Attributes::default();
         assert_eq!(describe(&path, &file, &none, false), expected);
         let told = Attributes {

@@ -1,6 +1,7 @@
 //! `gabion snapshot schedule`: sets, lists and clears snapshot schedules.
 
 use gabion_client::ScheduleInfo;
+use gabion_client::terminal::time::Moment;
 use gabion_client::terminal::{Columns, Failure, Table, print, text};
 use gabion_protocol::config::Span;
 use serde::Serialize;
@@ -17,7 +18,7 @@ struct Record {
     keep_ms: u64,
     locked: bool,
     /// When the next snapshot is due.
-    next: String,
+    next: Moment,
 }
 
 pub(crate) async fn run(context: &Context, verb: Schedule) -> Result<(), Failure> {
@@ -57,7 +58,7 @@ fn records(schedule: &ScheduleInfo) -> impl Iterator<Item = Record> {
         period: period_text(rule.period),
         keep_ms: rule.keep_ms,
         locked: rule.locked,
-        next: text::rfc3339(*next_ms),
+        next: Moment(*next_ms),
     })
 }
 
@@ -66,7 +67,7 @@ fn table(records: &[Record]) -> Table {
         .words("period", |record| &record.period)
         .words("keep", |record| Span::from_millis(record.keep_ms).to_string())
         .words("locked", |record| if record.locked { "yes" } else { "no" })
-        .words("next", |record| &record.next)
+        .words("next", |record| record.next)
         .words("directory", |record| text::printable(&record.directory).into_owned())
         .table()
 }

@@ -6,7 +6,8 @@ use std::time::Duration;
 use gabion_client::procedures::parts::kind_name;
 use gabion_client::procedures::snapshot::{self, Change, Difference, RestoreOptions};
 use gabion_client::procedures::transfer::{Act, Step};
-use gabion_client::terminal::{Columns, Failure, Format, Output, Table, print, text, time};
+use gabion_client::terminal::time::Moment;
+use gabion_client::terminal::{Columns, Failure, Format, Output, Table, or_dash, print, text, time};
 use gabion_client::{LockEnd, SnapshotDetails, snapshot_path};
 use gabion_protocol::ErrorCode;
 use gabion_protocol::text::rough_span;
@@ -24,14 +25,14 @@ use crate::print::{Named, print_text};
 struct Record {
     directory: String,
     name: String,
-    created: String,
+    created: Moment,
     files: u64,
     directories: u64,
     bytes: u64,
     /// The path at which it can be read.
     path: String,
-    expires: Option<String>,
-    locked_until: Option<String>,
+    expires: Option<Moment>,
+    locked_until: Option<Moment>,
 }
 
 impl Record {
@@ -40,13 +41,13 @@ impl Record {
         Ok(Self {
             directory: info.directory.to_string(),
             name: info.name.clone(),
-            created: text::rfc3339(info.created_ms),
+            created: Moment(info.created_ms),
             files: info.files,
             directories: info.directories,
             bytes: info.bytes,
             path: snapshot_path(&info.directory, &info.name)?.to_string(),
-            expires: details.expires_ms.map(text::rfc3339),
-            locked_until: details.locked_until_ms.map(text::rfc3339),
+            expires: details.expires_ms.map(Moment),
+            locked_until: details.locked_until_ms.map(Moment),
         })
     }
 }
@@ -116,7 +117,7 @@ pub(crate) async fn list(context: &Context, list: SnapshotList) -> Result<(), Fa
 fn table(records: &[Record], exact: bool) -> Table {
     let name = |record: &Record| format!("{}@{}", record.directory, record.name);
     let mut columns = Columns::of(records)
-        .words("created", |record| &record.created)
+        .words("created", |record| record.created)
         .numbers("files", |record| record.files)
         .sizes("size", exact, |record| record.bytes);
     // Scripts for earlier releases expect the name in the next column.
@@ -125,8 +126,8 @@ fn table(records: &[Record], exact: bool) -> Table {
         .any(|record| record.expires.is_some() || record.locked_until.is_some())
     {
         columns = columns
-            .words("expires", |record| record.expires.as_deref().unwrap_or("-"))
-            .words("locked until", |record| record.locked_until.as_deref().unwrap_or("-"));
+            .words("expires", |record| or_dash(record.expires))
+            .words("locked until", |record| or_dash(record.locked_until));
     }
     columns
         .words("snapshot", |record| text::printable(&name(record)).into_owned())

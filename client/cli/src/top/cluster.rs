@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use gabion_client::terminal::time::Moment;
 use gabion_client::terminal::{Columns, Failure, text};
 use gabion_protocol::messages::master::{RequestLoad, Top, TopRow};
 use gabion_protocol::output::note;
@@ -23,7 +24,7 @@ const FRAME_ROWS: usize = 4;
 
 #[derive(Serialize)]
 struct Report {
-    time: String,
+    time: Moment,
     /// The time that the figures cover.
     span_ms: u64,
     keys: Vec<Row>,
@@ -42,7 +43,7 @@ struct Row {
 impl Report {
     fn new(top: Top, lines: usize) -> Self {
         Self {
-            time: text::rfc3339(gabion_protocol::process::wall_ms()),
+            time: Moment(gabion_protocol::process::wall_ms()),
             span_ms: top.span_ms,
             keys: shorten(top.keys, lines),
             machines: shorten(top.machines, lines),
@@ -126,7 +127,7 @@ async fn show(context: &Context, arguments: &Arguments) -> Result<(), Failure> {
                     .clamp(1, usize::from(arguments.lines).max(1));
                 let report = Report::new(top, lines);
                 let name_width = columns.saturating_sub(FIGURES_WIDTH).max(NAME_WIDTH_MIN);
-                screen.show(&report, &report.time, &report.text(name_width))?;
+                screen.show(&report, report.time, &report.text(name_width))?;
             }
             // The load is watched when something is wrong, so masters that are away do not end it.
             Err(error) if screen.repeats && error.is_retryable() => note(error.report()),

@@ -5,6 +5,7 @@ pub(crate) mod mount;
 
 use std::io::IsTerminal as _;
 
+use gabion_client::terminal::time::Moment;
 use gabion_client::terminal::{Failure, Format, Output};
 use serde::Serialize;
 
@@ -44,8 +45,8 @@ impl Screen {
         (self.redraws && size.ws_row > 0 && size.ws_col > 0).then(|| (size.ws_row.into(), size.ws_col.into()))
     }
 
-    fn show(&self, report: &impl Serialize, time: &str, table: &str) -> Result<(), Failure> {
-        let mut output = Output::stdout();
+    fn show(&self, report: &impl Serialize, time: Moment, table: &str) -> Result<(), Failure> {
+        let (mut output, time) = (Output::stdout(), time.to_string());
         match self.format {
             Format::Json | Format::Jsonl => output.object(self.format, report)?,
             Format::Table if self.redraws => {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use gabion_client::TimeSplit;
 use gabion_client::procedures::Control;
+use gabion_client::terminal::time::Moment;
 use gabion_client::terminal::{Columns, Failure, text};
 use gabion_protocol::text::printable;
 use serde::Serialize;
@@ -15,7 +16,7 @@ use crate::args::top::Top as Arguments;
 
 #[derive(Serialize)]
 struct Report {
-    time: String,
+    time: Moment,
     #[serde(flatten)]
     split: TimeSplit,
 }
@@ -75,9 +76,9 @@ pub(crate) async fn run(directory: &Path, arguments: &Arguments, stop: &Control)
                 "give a local mount point, or run `gabion top` without a path to see the load of the cluster",
             ));
         };
-        let time = text::rfc3339(gabion_protocol::process::wall_ms());
+        let time = Moment(gabion_protocol::process::wall_ms());
         let report = Report { time, split };
-        screen.show(&report, &report.time, &table(&report.split))?;
+        screen.show(&report, report.time, &table(&report.split))?;
         if !screen.repeats {
             return Ok(());
         }

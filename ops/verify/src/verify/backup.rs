@@ -2,13 +2,14 @@
 
 use std::path::PathBuf;
 
+use gabion_client::terminal::time::Moment;
 use gabion_client::terminal::{Columns, Failure, Format, or_dash, print, text};
 use gabion_master::recovery::verify;
 use gabion_protocol::backup::BackupDirectory;
 use gabion_protocol::{ErrorCode, WireError, output, process};
 use serde::Serialize;
 
-use super::{Severity, cell};
+use super::Severity;
 
 /// The arguments of `gabion-verify backup`.
 #[derive(Debug, clap::Args)]
@@ -28,7 +29,7 @@ pub struct Arguments {
 #[derive(Debug, Default, Serialize)]
 struct BackupRecord {
     number: u64,
-    made: Option<String>,
+    made: Option<Moment>,
     index: Option<u64>,
     rows: Option<u64>,
     files: Option<u64>,
@@ -61,7 +62,7 @@ pub fn run(arguments: &Arguments, format: Format, quiet: bool) -> Result<(), Fai
     let table = || {
         Columns::of(&backups)
             .numbers("backup", |backup| backup.number)
-            .words("made", |backup| cell(backup.made.as_deref()))
+            .words("made", |backup| or_dash(backup.made))
             .numbers("log index", |backup| or_dash(backup.index))
             .numbers("files", |backup| or_dash(backup.files))
             .names("result", |backup| backup.problem.as_deref().unwrap_or("intact"))
@@ -90,7 +91,7 @@ fn check(directory: &BackupDirectory, number: u64) -> BackupRecord {
         .manifest(number)
         .map_err(WireError::from)
         .and_then(|manifest| {
-            record.made = Some(text::rfc3339(manifest.source.made_ms));
+            record.made = Some(Moment(manifest.source.made_ms));
             record.index = Some(manifest.source.index);
             verify::backup(directory, &manifest)
         });
