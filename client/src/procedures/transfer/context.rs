@@ -29,6 +29,8 @@ pub(super) struct Context {
     pub(super) cautions: Mutex<Cautions>,
     /// The new metadata of the files that have changed between the listing and their transfer.
     pub(super) changed_sources: Mutex<HashMap<InodeId, FileMetadata>>,
+    /// What could not be read of that new metadata.
+    pub(super) late_losses: Mutex<Vec<String>>,
     /// The target that the user has named. Nothing is written through a symlink below it.
     pub(super) named: Place,
     /// Where the named target leads, if it is on the cluster.

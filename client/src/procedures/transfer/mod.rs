@@ -58,6 +58,7 @@ impl Transfer {
             hashes: None,
             cautions: std::mem::take(&mut plan.cautions).into(),
             changed_sources: parking_lot::Mutex::default(),
+            late_losses: parking_lot::Mutex::default(),
             options,
             named,
             remote_root,

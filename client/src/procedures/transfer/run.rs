@@ -115,7 +115,10 @@ pub(super) async fn run(context: &Arc<Context>, mut plan: Plan) -> Result<Report
     if preserves && !runner.report.outcome.is_hopeless() {
         runner.report.warnings = metadata::set_all(context, &plan, &runner.report).await?;
     }
+    let mut late_losses = std::mem::take(&mut *context.late_losses.lock());
+    late_losses.retain(|loss| !plan.losses.contains(loss));
     runner.report.warnings.append(&mut plan.losses);
+    runner.report.warnings.append(&mut late_losses);
     runner.report.took = progress.finish();
     Ok(runner.report)
 }

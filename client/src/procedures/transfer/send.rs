@@ -83,8 +83,13 @@ pub(super) async fn send(
         && details.changed != Some((found.ctime(), found.ctime_nsec()))
     {
         let (path, found, namespaces) = (source.to_owned(), found.clone(), details.namespaces);
-        let read = move || FileMetadata::of_local(&path, &found, (&UserNames::here(), namespaces), &mut Vec::new());
-        let metadata = on_disk_thread(read).await?;
+        let read = move || {
+            let mut losses = Vec::new();
+            let metadata = FileMetadata::of_local(&path, &found, (&UserNames::here(), namespaces), &mut losses)?;
+            Ok((metadata, losses))
+        };
+        let (metadata, losses) = on_disk_thread(read).await?;
+        context.late_losses.lock().extend(losses);
         context.changed_sources.lock().insert(details.inode, metadata);
     }
     let umask = client.state.config.umask;
