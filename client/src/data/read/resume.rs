@@ -241,7 +241,7 @@ impl Partial {
             let (metadata, noted) = (file.metadata()?, read_note(&note));
             let permits_more = metadata.mode() & 0o777 & !(mode | OWNER_WRITES) != 0;
             let found = match &noted {
-                _ if is_new || metadata.len() == 0 => Found::Nothing,
+                _ if is_new || (metadata.len() == 0 && !permits_more) => Found::Nothing,
                 Some(noted) if noted == source && !permits_more => Found::Same,
                 Some(_) | None => Found::Other,
             };
@@ -251,8 +251,11 @@ impl Partial {
                 std::fs::remove_file(&path)?;
                 continue;
             }
-            if noted.as_ref() != Some(source) {
-                write_note(&note, source)?;
+            // Another user's file would show them the data. The new note tells who owns this user's files here, even on NFS.
+            let owner = write_note(&note, source)?;
+            if !is_new && metadata.uid() != owner {
+                std::fs::remove_file(&path)?;
+                continue;
             }
             return Ok(Self {
                 file: Arc::new(file),
@@ -304,8 +307,8 @@ fn read_note(note: &Path) -> Option<Source> {
 /// Replaces the note as a whole, through a file that is created anew, so that no symlink can redirect it. The name of
 /// that file is the same each time, so that the next download removes what a killed one left. No other process writes
 /// here, because this one holds the lock of the partial file. The note is not synced: without it, the download
-/// only starts again.
-fn write_note(note: &Path, source: &Source) -> io::Result<()> {
+/// only starts again. Returns the owner of the new file.
+fn write_note(note: &Path, source: &Source) -> io::Result<u32> {
     let mut next = note.as_os_str().to_owned();
     next.push("-next");
     let next = PathBuf::from(next);
@@ -313,8 +316,11 @@ fn write_note(note: &Path, source: &Source) -> io::Result<()> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         Ok(()) | Err(_) => {}
     }
-    open(&next, true, 0o644)?.write_all_at(&serde_json::to_vec(source)?, 0)?;
-    std::fs::rename(&next, note)
+    let file = open(&next, true, 0o644)?;
+    file.write_all_at(&serde_json::to_vec(source)?, 0)?;
+    let owner = file.metadata()?.uid();
+    std::fs::rename(&next, note)?;
+    Ok(owner)
 }
 
 #[cfg(test)]
@@ -403,6 +409,23 @@ mod tests {
         open(2).unwrap().take_name(&target, DownloadOptions::default()).unwrap();
         let left: Vec<_> = std::fs::read_dir(directory.path()).unwrap().collect();
         assert_eq!(left.len(), 1, "{left:?}");
+    }
+
+    #[test]
+    fn no_partial_file_is_used_that_another_user_can_read() {
+        let directory = tempfile::tempdir().unwrap();
+        let target = directory.path().join("a");
+        let (path, note) = Partial::paths(&target).unwrap();
+        for (content, mode, owner) in [("", 0o666, None), ("", 0o600, Some(54_321)), ("1", 0o600, Some(54_321))] {
+            std::fs::write(&path, content).unwrap();
+            write_note(&note, &source(1)).unwrap();
+            let left = File::open(&path).unwrap();
+            left.set_permissions(Permissions::from_mode(mode)).unwrap();
+            // Only root can give a file away.
+            let is_exposed = std::os::unix::fs::fchown(&left, owner, None).is_ok();
+            drop(Partial::open(&target, &source(1), 0o600).unwrap());
+            assert_eq!(leads_to(&path, &left).unwrap(), !is_exposed, "{mode:o} {owner:?}");
+        }
     }
 
     #[test]
