@@ -7,7 +7,7 @@ use std::sync::Arc;
 use gabion_client::TimeSplit;
 use gabion_client::procedures::Control;
 use gabion_client::terminal::time::Moment;
-use gabion_client::terminal::{Columns, Failure, text};
+use gabion_client::terminal::{Columns, Failure};
 use gabion_protocol::text::printable;
 use serde::Serialize;
 
