@@ -22,7 +22,7 @@ const CATCH_UP_MAX: Duration = Duration::from_secs(3);
 /// While no step is safe, it waits for up to `wait`.
 ///
 /// # Errors
-/// [`ErrorCode::WrongRole`] without the key of an operator, and any error of reaching the masters.
+/// `WRONG_ROLE` without the key of an operator, and any error of reaching the masters.
 pub async fn next(operator: &Operator, wait: Duration, control: &Control) -> Result<NextStep, Error> {
     let began = Instant::now();
     let own = Release::of(&Program::own(Duration::ZERO)).expect("this program has a version");

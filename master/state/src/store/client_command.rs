@@ -54,7 +54,7 @@ pub(crate) enum Rule {
     Paths,
 }
 
-/// What the masters must know of a client's command besides how it is carried out ([`crate::apply`]).
+/// What the masters must know of a client's command besides how it is carried out ([`crate::apply()`]).
 #[allow(missing_debug_implementations, reason = "it borrows trait objects")]
 pub struct Rules<'a> {
     /// What the command does: words, each followed by what they are about.
