@@ -136,7 +136,7 @@ pub use gabion_protocol::messages::master::{
     Extent, FileVersion, Health, KeptIn, KeyChange, KeyInfo, KeyList, KeyPage, KeyPlan, KeyQuery, KeyUse, ListedKey,
     Load, LockEnd, MasterInfo, Metadata, MetadataPage, OwnRights, Page, Period, Precondition, QuotaChange, QuotaLimits,
     QuotaReport, QuotaUse, Replica, ScheduleInfo, ScheduleRule, ServerInfo, SnapshotDetails, SnapshotInfo, SourceRange,
-    Status, TrashAfter, TrashEntry, TrashId, TrashPage, TrashRef, TrashTotals, TreeProgress,
+    Status, TrashAfter, TrashCause, TrashEntry, TrashId, TrashLoss, TrashOrigin, TrashPage, TrashRef, TrashTotals, TreeProgress,
 };
 pub use gabion_protocol::path::PathError;
 pub use gabion_protocol::permissions::NewMode;

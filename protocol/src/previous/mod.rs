@@ -4,3 +4,4 @@ pub mod commands;
 pub mod polls;
 pub mod removed_directories;
 pub(crate) mod requests;
+pub mod trash;

@@ -216,7 +216,7 @@ fn the_trash_symlinks_snapshots_and_errors_reveal_nothing() {
 
     let raw = Raw::new(&cluster, &ann);
     let what = TrashRef::Path(fs_path("/teams/b/removed"));
-    let Ok(Response::TrashEntry(entry)) = cluster.query(&Query::Trashed { what }) else {
+    let Ok(Response::TrashEntryInFull(entry, _)) = cluster.query(&Query::Trashed { what }) else {
         panic!("it is not in the trash");
     };
     let (what, to) = (TrashRef::Ino(entry.id.ino), Some(fs_path("/teams/a/mine")));

@@ -473,9 +473,11 @@ mod tests {
             path: FsPath::parse(path).unwrap(),
             entry: entry("x", kind, 1_288_490_189, 0),
             removed_ms: 1_600_000_000_000,
+            origin: None,
             goes: StateTime(goes),
         };
         TrashPage {
+            given_up: Vec::new(),
             entries: vec![
                 trashed(12, "/d/a\u{1b}", EntryKind::File, 3_661_000),
                 trashed(9, "/d", EntryKind::Directory, 86_400_000),

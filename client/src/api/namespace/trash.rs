@@ -5,9 +5,9 @@ use std::time::Duration;
 use gabion_protocol::ErrorCode;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, LIST_PAGE_MAX};
 use gabion_protocol::messages::master::{
-    EditAction, Entry, Op, Query, Response, TrashAfter, TrashEntry, TrashId, TrashPage, TrashRef, VersionAction,
+    EditAction, Entry, Op, Query, Response, TrashAfter, TrashEntry, TrashId, TrashLoss, TrashPage, TrashRef, VersionAction,
 };
-use gabion_protocol::{FsPath, Ino};
+use gabion_protocol::{FsPath, Ino, previous};
 
 use crate::api::client::Disposal;
 use crate::base::error::{Context as _, unpack};
@@ -143,7 +143,7 @@ impl Client {
     /// Any error of reaching the masters ([`Error`]).
     pub(crate) async fn trash_page(&self, after: Option<TrashAfter>, limit: u32) -> Result<TrashPage, Error> {
         let query = Query::Trash { after, limit };
-        let answer = self.state.masters.query(query).await;
+        let answer = self.state.masters.query(query).await.map(previous::trash::unpack);
         unpack!(answer, Response::Trash(page) => page).context(|| "cannot list the trash")
     }
 
@@ -154,6 +154,16 @@ impl Client {
     pub async fn trash_summary(&self) -> Result<TrashPage, Error> {
         let (goes, ino) = (gabion_protocol::ids::StateTime(u64::MAX), Ino(u64::MAX));
         self.trash_page(Some(TrashAfter { goes, ino }), 1).await
+    }
+
+    /// Returns what the masters have deleted from the trash for lack of space, as far as it may have been at or below `path`.
+    ///
+    /// # Errors
+    /// Any error of reaching the masters ([`Error`]).
+    pub async fn trash_losses(&self, path: &FsPath) -> Result<Vec<TrashLoss>, Error> {
+        let mut losses = self.trash_summary().await?.given_up;
+        losses.retain(|loss| path.holds(&loss.directory) || loss.directory.holds(path));
+        Ok(losses)
     }
 
     /// Returns the whole trash. Settings and totals are those of the last page. Each page is consistent in itself;
@@ -205,7 +215,7 @@ impl Client {
                 path: path.clone(),
                 after,
             };
-            let answer = self.state.masters.query(query).await;
+            let answer = self.state.masters.query(query).await.map(previous::trash::unpack);
             let page = match unpack!(answer, Response::Trash(page) => page) {
                 Err(error) if matches!(error.code, ErrorCode::WrongRole | ErrorCode::NotFound) => {
                     return Ok(None);
@@ -234,7 +244,7 @@ impl Client {
     /// `ErrorCode::NotFound` if it is not in the trash, and any error of reaching the masters ([`Error`]).
     pub async fn trash_entry(&self, of: &TrashRef) -> Result<TrashEntry, Error> {
         let query = Query::Trashed { what: of.clone() };
-        let answer = self.state.masters.query(query).await;
+        let answer = self.state.masters.query(query).await.map(previous::trash::unpack);
         unpack!(answer, Response::TrashEntry(entry) => entry).context(|| format!("cannot find {of} in the trash"))
     }
 

@@ -200,6 +200,8 @@ async fn handle(
     let mut reply = master.settle(dependencies, (process, subscription), reply).await;
     if peer.introduction.level < LEVEL_MAX {
         reply.answer = reply.answer.map(removed_directories::downgrade);
+    } else {
+        reply.answer = reply.answer.map(gabion_protocol::previous::trash::pack);
     }
     reply.fields.level = fields.known_level.and_then(|known| master.level_above(known));
     if fields.wants_members {

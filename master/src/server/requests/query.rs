@@ -10,7 +10,7 @@ use gabion_protocol::keys::{Identity, Role, unhex};
 use gabion_protocol::limits::{LIST_PAGE_MAX, MESSAGE_BYTES_MAX};
 use gabion_protocol::messages::encode_onto;
 use gabion_protocol::messages::master::{
-    Freshness, MasterInfo, Page, Query, QueryFields, Response, SnapshotQuery, Status,
+    Freshness, MasterInfo, Page, Query, QueryFields, Response, SnapshotQuery, Status, TrashEntry,
 };
 use gabion_protocol::path::FsPath;
 
@@ -153,12 +153,12 @@ impl Master {
             }),
             Query::Trash { after, limit } => Box::new(move |view| {
                 let mut page = read::trash(view, after, limit)?;
-                page.more |= cut(&mut page.entries);
+                page.more |= cut_trash(&mut page.entries);
                 Ok(Response::Trash(page))
             }),
             Query::TrashBelow { path, after } => at_path("list the trash of", path, move |view, path| {
                 let mut page = read::trash_below(view, path, after.clone(), LIST_PAGE_MAX)?;
-                page.more |= cut(&mut page.entries);
+                page.more |= cut_trash(&mut page.entries);
                 Ok(Response::Trash(page))
             }),
             Query::Trashed { what } => Box::new(move |view| {
@@ -399,6 +399,14 @@ pub(in crate::server) fn cut<T: serde::Serialize>(entries: &mut Vec<T>) -> bool 
     });
     let fit = fit.count();
     let is_cut = fit < entries.len();
+    entries.truncate(fit);
+    is_cut
+}
+
+/// Does what [`cut`] does, and also counts the origins of the entries.
+fn cut_trash(entries: &mut Vec<TrashEntry>) -> bool {
+    let mut in_full = Vec::from_iter(entries.iter().map(|entry| (entry, &entry.origin)));
+    let (is_cut, fit) = (cut(&mut in_full), in_full.len());
     entries.truncate(fit);
     is_cut
 }

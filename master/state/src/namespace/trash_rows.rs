@@ -37,6 +37,7 @@ pub(crate) fn insert(
         removed: tx.moment(),
         removed_ms: wall_ms,
         deadline: tx.now().plus(terms(tx.rows())?.keep_ms),
+        origin: None,
     };
     unlinked::put(tx, ino, inode, kept.deadline);
     tx.put(&path_key(&kept), &TrashPath { ino });

@@ -330,6 +330,7 @@ fn trash_page(
         more,
         now,
         keep_ms: trash::terms(rows)?.keep_ms,
+        given_up: Vec::new(),
         totals: TrashTotals {
             entries: total.entries,
             files: total.files,
@@ -359,6 +360,7 @@ fn trash_entry(rows: &dyn Rows, ino: Ino, kept: TrashRecord) -> Result<TrashEntr
         path: kept.path,
         removed_ms: kept.removed_ms,
         goes: kept.deadline,
+        origin: kept.origin,
     })
 }
 

@@ -297,6 +297,7 @@ pub(super) fn master_responses() -> Vec<master::Response> {
         },
         Response::Trash(TrashPage {
             entries: vec![trash_entry()],
+            given_up: Vec::new(),
             more: true,
             now: StateTime(5),
             keep_ms: 6,

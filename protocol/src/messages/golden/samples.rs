@@ -120,5 +120,6 @@ pub(super) fn trash_entry() -> master::TrashEntry {
         entry: entry(),
         removed_ms: -1,
         goes: StateTime(7),
+        origin: None,
     }
 }

@@ -63,6 +63,10 @@ tagged_fields! {
         /// The sender's umask, if it is not [`crate::permissions::USUAL_UMASK`]. It applies to copies, to missing parent directories, and
         /// to entries for which no mode was chosen.
         8 => umask: Option<u32>,
+        /// The program behind each mutation, for the trash. The last one also stands for all further mutations.
+        10 => actors: Vec<super::Actor>,
+        /// Keeps what the command replaces or truncates out of the trash, as far as the key may bypass that.
+        12 => bypasses_trash: bool,
     }
 }
 
@@ -82,7 +86,7 @@ impl CommandFields {
     /// Returns the feature level that the cluster must have before these fields are logged; `None` if the previous release knows them.
     #[must_use]
     pub fn level(&self) -> Option<u32> {
-        self.umask.map(|_| LEVEL_MAX)
+        (self.umask.is_some() || !self.actors.is_empty() || self.bypasses_trash).then_some(LEVEL_MAX)
     }
 }
 

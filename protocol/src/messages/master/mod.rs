@@ -79,7 +79,7 @@ pub use files::snapshots::{
     DiffPage, LockEnd, SnapshotAfter, SnapshotAnswer, SnapshotChange, SnapshotDetails, SnapshotInfo, SnapshotPage,
     SnapshotQuery,
 };
-pub use files::trash::{DirectoryRemoval, KeptIn, TrashAfter, TrashEntry, TrashId, TrashPage, TrashRef, TrashTotals};
+pub use files::trash::{DirectoryRemoval, KeptIn, Actor, TrashAfter, TrashCause, TrashEntry, TrashId, TrashLoss, TrashOrigin, TrashPage, TrashRef, TrashTotals};
 pub use files::tree::{TreeCopy, TreeProgress};
 pub use files::versions::{
     DRAFT_MS, DefaultRetention, RETENTION_MAX, Retention, RetentionMode, RetentionPeriod, SHORT_NAME_BYTES_MAX,

@@ -444,6 +444,10 @@ pub enum Response {
         /// Whether more may follow.
         more: bool,
     },
+    /// [`Self::Trash`] with the fields that the previous release lacks. See [`crate::previous::trash`].
+    TrashInFull(TrashPage, Vec<Option<super::TrashOrigin>>, Vec<super::TrashLoss>),
+    /// The same for [`Self::TrashEntry`].
+    TrashEntryInFull(TrashEntry, Option<Box<super::TrashOrigin>>),
 }
 
 /// A master's answer with its optional fields **[format]**.

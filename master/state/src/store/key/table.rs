@@ -92,6 +92,7 @@ macro_rules! value {
     (SnapshotRefs) => {};
     (Compaction) => {};
     (KeptOpen) => {};
+    (TrashRecord) => {};
     (Mirror) => {};
     (Schedule) => {};
     ($value:ident) => {

@@ -1,6 +1,7 @@
 //! Unlinked inodes: those that can be restored, those that clients may still read, and how far one is reclaimed.
 
 use gabion_protocol::ids::{Ino, StateTime};
+use gabion_protocol::messages::master::TrashOrigin;
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
 
@@ -11,12 +12,30 @@ use super::{Attributes, Revision, Value, decode_extended, encode_extended};
 pub struct TrashRecord {
     /// The path that was removed.
     pub path: FsPath,
-    /// The revision of the removal.
+    /// The revision of the removal, or a higher number if a log entry has removed the path several times.
     pub removed: Revision,
     /// Time of the removal for people, in milliseconds since 1970.
     pub removed_ms: i64,
     /// State time until which it can be restored; then it is reclaimed.
     pub deadline: StateTime,
+    /// How it came to the trash, from feature level 6 on.
+    #[serde(skip)]
+    pub origin: Option<TrashOrigin>,
+}
+
+impl Value for TrashRecord {
+    const VERSION: u8 = 2;
+
+    fn encode(&self) -> Vec<u8> {
+        encode_extended(self, self.origin.as_ref())
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, String> {
+        decode_extended(bytes, |kept, origin| Self {
+            origin: Some(origin),
+            ..kept
+        })
+    }
 }
 
 /// An inode that was removed from the path.

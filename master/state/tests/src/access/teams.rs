@@ -417,6 +417,7 @@ impl Model {
         {
             let path = path(&format!("{}~", row.path));
             let removal = TrashRecord {
+                origin: None,
                 path: path.clone(),
                 ..self.tree.trash[&removed.ino].clone()
             };

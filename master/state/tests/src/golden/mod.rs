@@ -519,6 +519,7 @@ fn trash(golden: &mut Golden) {
         removed: Revision(300),
         removed_ms: -2,
         deadline: StateTime(0x55),
+        origin: None,
     };
     golden.row("kept", &TrashKey(Ino(2)), &kept);
     let at = TrashPathKey {

@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{Ino, StateTime};
-use crate::messages::master::Entry;
+use crate::keys::Identity;
+use crate::messages::master::{Entry, FileVersion};
 use crate::path::FsPath;
 
 /// Identifies one removal. A file that was removed, restored and removed again has the same inode, but another removal.
@@ -11,7 +12,8 @@ use crate::path::FsPath;
 pub struct TrashId {
     /// The inode of the removed file or directory, by which people name it.
     pub ino: Ino,
-    /// The log position of the removal.
+    /// The log position of the removal, or a higher number if a log entry has removed its path several times. It orders the
+    /// removals of one path.
     pub removed: u64,
 }
 
@@ -73,6 +75,84 @@ pub struct TrashEntry {
     pub removed_ms: i64,
     /// State time at which it is permanently deleted.
     pub goes: StateTime,
+    /// How it came to the trash; `None` if that happened before feature level 6.
+    #[serde(skip)]
+    pub origin: Option<TrashOrigin>,
+}
+
+/// Why something is in the trash **[format]**.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum TrashCause {
+    /// It was removed.
+    Removed,
+    /// Something else has taken its name.
+    Replaced,
+    /// The file was truncated to nothing. The entry is a copy of its former content.
+    Truncated,
+    /// A key that may not empty the trash has restored something, and then overwritten this file in place. The entry is a copy of the
+    /// file's former content.
+    Overwritten,
+}
+
+impl std::fmt::Display for TrashCause {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.pad(match self {
+            Self::Removed => "removed",
+            Self::Replaced => "replaced",
+            Self::Truncated => "truncated",
+            Self::Overwritten => "overwritten",
+        })
+    }
+}
+
+/// How an entry came to the trash **[format]**.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TrashOrigin {
+    /// The directory that held it. That one may have been renamed or removed since.
+    pub directory: Ino,
+    /// What happened to it.
+    pub cause: TrashCause,
+    /// The log position of the change.
+    pub revision: u64,
+    /// The key that made the change.
+    pub key: Option<Identity>,
+    /// The user that the client claimed to act for, as in the audit trail.
+    pub user: Option<String>,
+    /// The local user id that a mount has reported.
+    pub uid: Option<u32>,
+    /// Identifies the client that made the change, and in a mount also the process. All entries of one `rm -r` have the same number.
+    pub operation: u64,
+    /// The file of which the entry is a copy, if that file lived on: it had other hard links, was open or was truncated.
+    pub original: Option<FileVersion>,
+    /// How long it had existed, in milliseconds. For a truncated file, this is the time since its last change.
+    pub lived_ms: Option<u64>,
+}
+
+/// The local program on whose behalf a mount makes a change **[format]**.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Actor {
+    /// Its user id.
+    pub uid: u32,
+    /// A number that identifies its process, or 0 if that is unknown.
+    pub process: u32,
+}
+
+/// Entries that the masters have deleted before their time, because space was lacking **[format]**.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TrashLoss {
+    /// The entries were removed from this directory or from below it.
+    pub directory: FsPath,
+    /// The number of entries.
+    pub entries: u64,
+    /// The bytes of their files.
+    pub bytes: u64,
+    /// When the first of them came to the trash, in milliseconds since 1970.
+    pub first_removed_ms: i64,
+    /// When the last of them came to the trash.
+    pub last_removed_ms: i64,
+    /// The state time at which the last of them would have expired. The loss is forgotten then.
+    pub goes: StateTime,
 }
 
 /// The last entry of a page of the trash, after which the next page begins.
@@ -110,4 +190,7 @@ pub struct TrashPage {
     pub keep_ms: u64,
     /// Totals of the whole trash. Expired entries count until their reclaim begins.
     pub totals: TrashTotals,
+    /// What was deleted for lack of space, as far as it concerns the listing.
+    #[serde(skip)]
+    pub given_up: Vec<TrashLoss>,
 }
