@@ -336,6 +336,8 @@ impl Table {
         let mut own: Vec<(Ino, SubscriptionId)> = Vec::new();
         for &directory in effects.directories.keys() {
             self.changed[stripe(directory)] = index;
+            // The author cannot be told what has changed, so it is treated like any other mount.
+            let author = author.filter(|_| !effects.unlisted.contains(&directory));
             let mut has_recalled = false;
             for id in Vec::from_iter(self.tree.holders(directory)) {
                 // Two mounts can have the same client number. It is safe to take either one for the author, but not both.

@@ -13,6 +13,9 @@ use crate::store::key::{
 };
 use crate::store::rows::{Batch, Rows, RowsError, changes_of_kind};
 
+/// The most names of a file that are listed when it changes. The cost of telling a mount about all of them grows with their square.
+const NAMES_LISTED_MAX: usize = 64;
+
 /// The effects of one command.
 #[derive(Debug, Default)]
 pub struct Effects {
@@ -22,6 +25,8 @@ pub struct Effects {
     pub inodes: BTreeSet<Ino>,
     /// The directories that have changed, each with the names whose entries or files have.
     pub directories: BTreeMap<Ino, BTreeSet<String>>,
+    /// Those of `directories` whose names are incomplete, because a changed file has too many hard links.
+    pub unlisted: BTreeSet<Ino>,
     /// The directories that have gained, lost or replaced an entry.
     pub listings: BTreeSet<Ino>,
     /// The directories that are new.
@@ -121,8 +126,14 @@ impl Effects {
             self.directories.entry(ino).or_default();
             return;
         }
+        let is_listed = inode.posix.other_names.len() < NAMES_LISTED_MAX;
         for name in inode.names() {
-            self.directories.entry(name.ino).or_default().insert(name.name.clone());
+            let names = self.directories.entry(name.ino).or_default();
+            if is_listed {
+                names.insert(name.name.clone());
+            } else if !names.contains(&name.name) {
+                self.unlisted.insert(name.ino);
+            }
         }
     }
 }
