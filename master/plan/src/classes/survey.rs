@@ -50,7 +50,7 @@ impl Visitor<StoragePolicy> for Survey<'_> {
                         (Some(Hdd), _) => &mut self.usage.hdd,
                         (Some(Ssd), _) => &mut self.usage.ssd,
                     };
-                    *count += part.length * extent.length / chunk.length;
+                    *count += file.share(chunk, part.length);
                 }
             },
         )?;

@@ -93,7 +93,7 @@ impl Visitor<ErasurePolicy> for Survey {
                 StripeState::Encoding => &mut usage.queued,
                 StripeState::Decoding => &mut usage.decoding,
                 StripeState::Encoded => {
-                    usage.saved += stripe.layout.saved_bytes(chunk.wanted) * extent.length / chunk.length;
+                    usage.saved += file.share(chunk, stripe.layout.saved_bytes(chunk.wanted));
                     &mut usage.encoded
                 }
             },

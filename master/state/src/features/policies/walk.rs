@@ -45,6 +45,16 @@ pub struct FileFacts<P> {
     pub changed_ms: i64,
     /// The policy that applies to it.
     pub policy: Option<Applied<P>>,
+    names: u64,
+}
+
+impl<P> FileFacts<P> {
+    /// Returns the part of `bytes` that one visit of `chunk` accounts for. A walk reaches a chunk through each extent that refers
+    /// to it, and each of those through every name of its file.
+    #[must_use]
+    pub fn share(&self, chunk: &Chunk, bytes: u64) -> u64 {
+        bytes / chunk.references.saturating_mul(self.names).max(1)
+    }
 }
 
 /// Looks at the files that a walk finds.
@@ -140,6 +150,7 @@ impl<P: Policy> Walker<'_, P> {
             content,
             changed_ms: inode.changed_ms.unwrap_or(inode.modified_ms),
             policy: tree.policy,
+            names: inode.names().count() as u64,
         });
         let Some(file) = file.filter(|file| self.visitor.wants(file)) else {
             return Ok(None);
