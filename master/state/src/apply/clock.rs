@@ -8,7 +8,7 @@ use crate::features::replication::{conditions, inventory};
 use crate::files::upload_end;
 use crate::history::prune;
 use crate::migrate::levels::Added;
-use crate::namespace::{reclaim, removed_directories, unlinked};
+use crate::namespace::{link_credits, reclaim, removed_directories, unlinked};
 use crate::store::deadlines::TICK_ROWS_MAX;
 use crate::store::key::ClockKey;
 use crate::store::reply::Outcome;
@@ -31,6 +31,7 @@ pub(crate) fn tick(tx: &mut Tx<'_>, advance_ms: u64) -> Result<Outcome, RowsErro
         upload_end::expire(tx, &mut swept.uploads, TICK_ROWS_MAX)?,
         reclaim(tx, &mut swept.trash)?,
         removed_directories::expire(tx, TICK_ROWS_MAX)?,
+        link_credits::recount_due(tx)?,
         prune::in_tick(tx, TICK_ROWS_MAX)?,
         may_delete && chunks::drop_garbage(tx, &mut swept.garbage, TICK_ROWS_MAX)?,
         conditions::advance_removals(tx, TICK_ROWS_MAX)?,

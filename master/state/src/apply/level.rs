@@ -7,6 +7,7 @@
 
 use super::command::Command;
 use crate::history::{lookup, pins, prune};
+use crate::namespace::link_credits;
 use crate::store::client_command::rules;
 use crate::store::key::{Level, LevelKey};
 use crate::store::refusal::Refusal;
@@ -35,7 +36,11 @@ pub(crate) fn set(tx: &mut Tx<'_>, level: u32) -> Result<Outcome, ApplyError> {
     }
     check_known(level)?;
     tx.put(&LevelKey, &Level { level });
+    let was_upgraded = tx.is_upgraded();
     tx.world.level = level;
+    if tx.is_upgraded() && !was_upgraded {
+        link_credits::count_existing(tx)?;
+    }
     if tx.is_upgraded() {
         // These old forms are small enough to convert at once, so an upgraded cluster never has them.
         pins::index_listed(tx)?;

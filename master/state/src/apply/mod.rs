@@ -30,7 +30,7 @@ use crate::files::{
 };
 use crate::history::{self, prune};
 use crate::migrate::levels::{Added, LEVEL_FIRST};
-use crate::namespace::{quotas, snapshots, totals, trash, unlinked};
+use crate::namespace::{link_credits, quotas, snapshots, totals, trash, unlinked};
 use crate::store::assertions;
 use crate::store::client_command::{ClientCommand, ClientRequest, Sender};
 use crate::store::invocation::{Client, CurrentEdit, Invocation, Purpose};
@@ -138,6 +138,9 @@ pub fn apply(batch: &mut Batch<'_>, at: LogAt, command: &Command) -> Result<Repl
         Command::ExtendUnlinked { file } => Ok(unlinked::extend(tx, *file)?),
         Command::ReclaimEarly { bytes, with_readers } => Ok(unlinked::reclaim_early(tx, *bytes, *with_readers)?),
     };
+    if result.is_ok() {
+        link_credits::settle(tx)?;
+    }
     let (reply, changes) = finish(result, transaction)?;
     batch.absorb(changes);
     Ok(reply)
@@ -262,6 +265,7 @@ fn client(tx: &mut Tx<'_>, request: &ClientRequest) -> Result<Outcome, ApplyErro
     snapshots::check_written(&request.op)?;
     access::requests::check_command(tx.rows(), &request.op)?;
     let outcome = carry_out(tx, request)?;
+    link_credits::settle(tx)?;
     if let ClientCommand::Mirror(command) = &request.op {
         totals::check(tx)?;
         mirrors::quota::check(tx, command.end)?;

@@ -82,6 +82,7 @@ pub fn check(rows: &dyn Rows) -> Result<Report, RowsError> {
     state.check_posix(&mut report);
     state.check_versions(&mut report);
     state.check_quotas(&mut report);
+    state.check_link_credits(&mut report);
     state.check_tree_copies(&mut report);
     state.check_trash(&mut report);
     state.check_unlinked(&mut report);

@@ -3,9 +3,14 @@
 use std::collections::BTreeMap;
 
 use gabion_protocol::ids::Ino;
+use gabion_protocol::limits::DEPTH_MAX;
 
 use super::{Loaded, Report};
-use crate::store::key::{Body, Parent, QuotaKey, QuotasInUse, QuotasInUseKey, ReservationKey, Total, TreeCopyKey};
+use crate::namespace::totals::Weight;
+use crate::store::key::{
+    Body, CreditedFileKey, LinkCreditKey, Parent, QuotaKey, QuotasInUse, QuotasInUseKey, Recount, RecountKey,
+    ReservationKey, Total, TreeCopyKey,
+};
 
 impl Loaded {
     /// Adds what uploads have reserved to the totals that a walk has found.
@@ -36,6 +41,36 @@ impl Loaded {
         let counted = self.get(&QuotasInUseKey).unwrap_or_default();
         if found != counted {
             report.find(format!("a scan finds {found:?}, but the stored counts are {counted:?}"));
+        }
+    }
+
+    /// Checks that each credit is the sum over its files, and that those are right unless a recount is queued.
+    pub(super) fn check_link_credits(&self, report: &mut Report) {
+        let (mut sums, is_settled) = (BTreeMap::<Ino, u64>::new(), self.all::<RecountKey>().next().is_none());
+        let parent = |at: &Ino| Some(self.inodes.get(at).filter(|_| *at != Ino::ROOT)?.parent.ino);
+        for (CreditedFileKey(ino), credits) in self.all() {
+            for (quota, bytes) in credits.0 {
+                let sum = sums.entry(quota).or_default();
+                *sum = sum.saturating_add(bytes);
+                let expected = self.inodes.get(&ino).map(|inode| {
+                    let climbs = inode.names().map(|name| std::iter::successors(Some(name.ino), parent));
+                    let names = climbs.flat_map(|climb| climb.take(DEPTH_MAX + 1)).filter(|at| *at == quota);
+                    Weight::of_file(inode).bytes.saturating_mul(names.skip(1).count() as u64)
+                });
+                if expected.is_none() || is_settled && (expected != Some(bytes) || !self.has(&QuotaKey(quota))) {
+                    report.find(format!("file {ino} has a wrong credit of {bytes} bytes in directory {quota}"));
+                }
+            }
+        }
+        for (LinkCreditKey(directory), credit) in self.all() {
+            let stage = Recount::RELEASE;
+            let is_stuck = credit.withheld > 0 && !self.has(&RecountKey { stage, directory });
+            if sums.remove(&directory) != Some(credit.bytes) || is_stuck {
+                report.find(format!("directory {directory} has a wrong credit for hard links: {credit:?}"));
+            }
+        }
+        for directory in sums.keys() {
+            report.find(format!("directory {directory} lacks its credit for hard links"));
         }
     }
 

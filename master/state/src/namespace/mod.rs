@@ -9,6 +9,7 @@
 //! | `arrival` | the age of an entry, and whether a directory is implicit |
 //! | `revisions` | the condition that an inode is unchanged |
 //! | `quotas` | limits on a directory, and the space that writes in progress reserve |
+//! | `link_credits` | counting a file with hard links once in each quota |
 //! | `snapshots` | names for a directory's content at one revision |
 //! | `displacement` | directories whose mirror or schedule no longer covers their former path |
 //! | `trash` | removals that can be undone |
@@ -26,6 +27,7 @@ pub(super) mod entries;
 pub(crate) mod exchange;
 pub(crate) mod hard_links;
 pub(super) mod link_changes;
+pub(super) mod link_credits;
 pub(super) mod names;
 pub(super) mod permissions;
 pub(super) mod quotas;

@@ -20,7 +20,7 @@ use gabion_protocol::messages::master::{QuotaChange, QuotaReport, QuotaUse, Size
 use gabion_protocol::path::FsPath;
 
 use super::symlinks::{self, FinalSymlink};
-use super::{names, totals};
+use super::{link_credits, names, totals};
 use crate::access::inodes;
 use crate::access::paths::{self, Need};
 use crate::history::lookup;
@@ -29,7 +29,7 @@ use crate::migrate::levels::Added;
 use crate::store::invocation::Purpose;
 use crate::store::key::{
     self, Body, DentryKey, InodeKey, Key, Kind, Quota, QuotaKey, QuotasInUse, QuotasInUseKey, Reservation,
-    ReservationKey, Total, TotalKey, Upload, Value,
+    ReservationKey, Total, TotalKey, Upload,
 };
 use crate::store::reply::{Outcome, Refusal};
 use crate::store::rows::{Rows, RowsError};
@@ -105,11 +105,10 @@ pub(crate) fn check_except(tx: &Tx<'_>, is_excused: &Excuse<'_>) -> Result<(), A
     let mut worst: Option<(u64, Refusal)> = None;
     for (key, new) in crate::store::rows::changes_of_kind(tx.changes(), Kind::Total as u8) {
         let TotalKey(directory) = key::decode(key)?;
-        let (Some(new), Some(quota)) = (new, tx.get(&QuotaKey(directory))?) else {
+        let (Some(_), Some(quota)) = (new, tx.get(&QuotaKey(directory))?) else {
             continue;
         };
-        let new = Total::decode(new).map_err(|why| key::corrupt(key, why))?;
-        let old = key::get(tx.base(), &TotalKey(directory))?.unwrap_or_default();
+        let (old, new) = (counted(tx.base(), directory)?, counted(tx.rows(), directory)?);
         let in_bytes = [(old.bytes, old.reserved), (new.bytes, new.reserved)];
         let in_entries = [&old, &new].map(|total| (entries(total), total.reserved_entries));
         for (is_bytes, limit, [old, new]) in [(true, quota.bytes, in_bytes), (false, quota.entries, in_entries)] {
@@ -141,7 +140,14 @@ pub(crate) fn check_except(tx: &Tx<'_>, is_excused: &Excuse<'_>) -> Result<(), A
     worst.map_or(Ok(()), |(_, refusal)| Err(refusal.into()))
 }
 
-/// Returns the number of entries that a quota counts.
+/// Returns the total of `directory` as its quota counts it, with the bytes of each file only once.
+pub(crate) fn counted(rows: &dyn Rows, directory: Ino) -> Result<Total, RowsError> {
+    let mut total = key::get(rows, &TotalKey(directory))?.unwrap_or_default();
+    total.bytes = total.bytes.saturating_sub(link_credits::of(rows, directory)?);
+    Ok(total)
+}
+
+/// Returns the number of entries that a quota counts. Each name is one, because each takes a row.
 fn entries(total: &Total) -> u64 {
     total.files.saturating_add(total.directories)
 }
@@ -179,13 +185,13 @@ pub(crate) fn applies_to(rows: &dyn Rows, directory: Ino) -> Result<bool, RowsEr
 }
 
 /// Returns how many bytes the quotas of the directories in `way` leave for writes; `None` if none of them has a quota.
-fn bytes_left(rows: &dyn Rows, way: &[Ino]) -> Result<Option<u64>, RowsError> {
+pub(super) fn bytes_left(rows: &dyn Rows, way: &[Ino]) -> Result<Option<u64>, RowsError> {
     let mut left = None;
     for directory in way {
         let Some(quota) = key::get(rows, &QuotaKey(*directory))? else {
             continue;
         };
-        let total = key::require(rows, &TotalKey(*directory))?;
+        let total = counted(rows, *directory)?;
         let taken = total.bytes.saturating_add(total.reserved);
         let here = quota.bytes.map_or(u64::MAX, |limit| limit.saturating_sub(taken));
         left = Some(left.unwrap_or(u64::MAX).min(here));
@@ -193,8 +199,8 @@ fn bytes_left(rows: &dyn Rows, way: &[Ino]) -> Result<Option<u64>, RowsError> {
     Ok(left)
 }
 
-/// Returns by how many bytes the file at `path` may grow, or a file in it if `path` is a directory. A file counts once for each of
-/// its names.
+/// Returns by how many bytes the file at `path` may grow, or a file in it if `path` is a directory. Before the upgrade, a file
+/// counts once for each of its names.
 pub(crate) fn growth_left(rows: &dyn Rows, path: &FsPath) -> Result<u64, ApplyError> {
     let (resolved, _) = symlinks::walk_visible(rows, path, FinalSymlink::Follow)?;
     if resolved.path.is_in_snapshot() {
@@ -214,10 +220,10 @@ pub(crate) fn growth_left(rows: &dyn Rows, path: &FsPath) -> Result<u64, ApplyEr
             *names_below.entry(above).or_default() += 1;
         }
     }
-    let mut least = u64::MAX;
+    let (mut least, is_upgraded) = (u64::MAX, lookup::is_upgraded(rows)?);
     for (directory, names) in names_below {
         if let Some(left) = bytes_left(rows, &[directory])?.filter(|left| *left < u64::MAX) {
-            least = least.min(left / names);
+            least = least.min(if is_upgraded { left } else { left / names });
         }
     }
     Ok(least)
@@ -433,7 +439,7 @@ pub(crate) fn report(rows: &dyn Rows, path: &FsPath) -> Result<QuotaReport, Appl
         // A confined key sees the use of an ancestor only if a quota there limits the key too.
         let total = match (quota, reach) {
             (None, Reach::Ancestor) => Total::default(),
-            _ => key::require(rows, &TotalKey(*directory))?,
+            _ => counted(rows, *directory)?,
         };
         let usage = usage(way.len() - 1 - up, quota.unwrap_or_default(), &total);
         match up {

@@ -1,6 +1,7 @@
 //! Totals: every inode that gets or loses a name is added to, or subtracted from, the totals of all directories above.
 //!
-//! A file with hard links counts in full for each of its names. So a total still equals a walk, and a link cannot evade a quota.
+//! A file with hard links counts in full for each of its names. So a total still equals a walk. Quotas subtract their
+//! `link_credits`.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -37,8 +38,15 @@ pub(crate) struct Weight {
 impl Weight {
     /// Returns the weight of an inode.
     pub(crate) fn of(rows: &dyn Rows, ino: Ino, inode: &Inode) -> Result<Self, RowsError> {
-        Ok(match &inode.body {
-            Body::Directory => Self::of_directory(&key::require(rows, &TotalKey(ino))?),
+        Ok(match inode.is_directory() {
+            true => Self::of_directory(&key::require(rows, &TotalKey(ino))?),
+            false => Self::of_file(inode),
+        })
+    }
+
+    /// Returns the weight of an inode that is not a directory.
+    pub(crate) fn of_file(inode: &Inode) -> Self {
+        match &inode.body {
             Body::File(content) => Self {
                 files: 1,
                 bytes: content.length,
@@ -49,8 +57,8 @@ impl Weight {
                 bytes: target.len() as u64,
                 ..Self::default()
             },
-            Body::Upload(_) => Self::default(),
-        })
+            Body::Directory | Body::Upload(_) => Self::default(),
+        }
     }
 
     /// Returns the weight of a directory whose total is `total`.

@@ -172,5 +172,5 @@ fn links_and_copies_count_against_quotas() {
         .args(["quota", "set", "/q", "--bytes", "3MiB"])
         .run()
         .ok();
-    mount.run("ln f q/one; fails quota ln f q/two; fails quota cp f q/copy; fails quota truncate -s 4M f");
+    mount.run("ln f q/one; ln f q/two; fails quota cp f q/copy; fails quota truncate -s 4M f");
 }

@@ -132,9 +132,10 @@ fn large_steps_towards_a_quota_lose_no_queue() {
     program.run("Path('large').touch(); Path('small').touch()");
     program.fails("truncate('large', 10 << 30); symlink('target', 'link')", "EDQUOT");
     program.run("truncate('large', 4 << 30); fsync(open('.', O_RDONLY))");
-    // Each name counts in full. A direct change makes the mount forget the two directories, so each asks for its own room.
+    // A further name needs no room. A direct change makes the mount forget the two directories, so each asks for its own room.
     program.run("mkdir('a'); mkdir('x'); rename('x', 'b'); stat('large')");
-    program.fails("link('large', 'a/large'); link('large', 'b/large')", "EDQUOT");
+    program.run("link('large', 'a/large'); link('large', 'b/large'); Path('a/x').touch(); Path('b/x').touch()");
+    program.fails("truncate('a/x', 4 << 30); truncate('b/x', 4 << 30)", "EDQUOT");
     program.run("fsync(open('.', O_RDONLY))");
 }
 

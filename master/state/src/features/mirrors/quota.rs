@@ -9,7 +9,7 @@ use gabion_protocol::messages::master::mirrors::{MirrorEnd, MirrorSnapshot, Roun
 use super::ends;
 use crate::features::mirror_guard;
 use crate::migrate::levels::Added;
-use crate::namespace::quotas;
+use crate::namespace::{link_credits, quotas};
 use crate::store::key::TotalKey;
 use crate::store::tx::{ApplyError, Tx};
 
@@ -44,7 +44,12 @@ pub(crate) fn check(tx: &Tx<'_>, end: MirrorEnd) -> Result<(), ApplyError> {
     let live = tx.require(&TotalKey(end.root))?;
     quotas::check_except(tx, &|directory, is_bytes, excess| {
         let (start, goal, live) = match is_bytes {
-            true => (bytes(start), bytes(goal), live.bytes),
+            true => {
+                // Deleting a further name of a file frees nothing.
+                let credit = link_credits::of(tx.rows(), directory)?;
+                let [start, live] = [bytes(start), live.bytes].map(|bytes| bytes.saturating_sub(credit));
+                (start, bytes(goal), live)
+            }
             false => (entries(start), entries(goal), live.files + live.directories),
         };
         let fits = is_rollback || goal <= start || excess <= live.saturating_sub(goal);

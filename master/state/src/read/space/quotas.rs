@@ -5,8 +5,8 @@ use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::messages::master::{DirectoryQuota, QuotaCounts, QuotaUse};
 
 use crate::history::lookup;
-use crate::namespace::quotas::usage;
-use crate::store::key::{self, Key as _, QuotaKey, TotalKey};
+use crate::namespace::quotas::{counted, usage};
+use crate::store::key::{self, Key as _, QuotaKey};
 use crate::store::rows::{Rows, RowsError};
 
 /// Examines at most `limit` quotas after that of the directory `after`. Returns those whose directories have not been removed, and
@@ -25,7 +25,7 @@ pub fn page(
     for &(QuotaKey(directory), limits) in &found {
         if let Some(path) = lookup::path_of(rows, directory)? {
             let depth = path.split('/').filter(|name| !name.is_empty()).count();
-            let usage = usage(depth, limits, &key::require(rows, &TotalKey(directory))?);
+            let usage = usage(depth, limits, &counted(rows, directory)?);
             quotas.push(DirectoryQuota { directory, path, usage });
         }
     }

@@ -66,7 +66,7 @@ pub use locks::{
 };
 pub use meta::*;
 pub use mirror::{ClosedInode, Mirror, MirrorNotes, PendingWork, ReadOnlyTrees, Rescue, RescueTask};
-pub use quota::{Quota, Reservation};
+pub use quota::{CreditedFile, LinkCredit, Quota, Recount, Reservation};
 pub use recovery::{LastBackup, Restore, TokenTimeline};
 pub use replica::{Damage, Excess, Move, ReplicaEntry, Unknown, UnknownStats, Wanting};
 pub use roots::{OldestRoot, ServerRoot};

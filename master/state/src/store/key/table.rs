@@ -578,6 +578,20 @@ table! {
         /// The name of the item.
         name: String,
     } => Taken,
+
+    /// The credits of quotas for hard links. A quota without any has no row.
+    LinkCredit = 110: LinkCreditKey(Ino) => LinkCredit,
+
+    /// The files that have several names below one quota.
+    CreditedFile = 111: CreditedFileKey(Ino) => CreditedFile,
+
+    /// The queue of trees whose hard links must be recounted.
+    Recount = 112: RecountKey {
+        /// [`Recount::DEPARTURE`], [`Recount::RELEASE`] or [`Recount::ARRIVAL`].
+        stage: u8,
+        /// The top of the tree.
+        directory: Ino,
+    } => Recount,
 }
 
 /// Returns why a row does not decode as one with the key type `K`.

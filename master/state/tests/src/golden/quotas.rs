@@ -131,3 +131,21 @@ fn rows(golden: &mut Golden) {
     };
     golden.row("tree_copy", &TreeCopyKey(Ino(5)), &copy);
 }
+
+#[test]
+fn the_credits_for_hard_links_keep_their_bytes() {
+    let (mut golden, directory) = (Golden::default(), Ino(2));
+    golden.row("credit", &LinkCreditKey(directory), &LinkCredit { bytes: 300, withheld: 1 });
+    golden.row("file", &CreditedFileKey(Ino(5)), &CreditedFile([(directory, 300)].into()));
+    let (stage, path) = (Recount::ARRIVAL, vec![(Ino(3), "a".to_owned())]);
+    golden.row("recount", &RecountKey { stage, directory }, &Recount { path });
+    let expected = [
+        "key.credit 6e0000000000000002",
+        "value.credit 01ac0201",
+        "key.file 6f0000000000000005",
+        "value.file 010102ac02",
+        "key.recount 70020000000000000002",
+        "value.recount 0101030161",
+    ];
+    assert_eq!(Vec::from_iter(golden.0.lines()), expected);
+}

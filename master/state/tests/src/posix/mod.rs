@@ -5,6 +5,7 @@
 //! | `tree` | a naive file system |
 //! | `model` | random mutations, snapshots, quotas, trash and reclaiming, compared with that |
 //! | `rules` | limits, feature levels, and cases that the model would rarely reach |
+//! | `link_credits` | hard links and quotas in trees that are too large for one command to recount |
 //! | `mirrors` | all of these, copied to a second state machine |
 //! | `atomic_calls` | allocations, conditional changes of attributes, and open files that go to the trash |
 
@@ -19,6 +20,7 @@ use gabion_protocol::messages::master::{
 use super::*;
 
 mod atomic_calls;
+mod link_credits;
 mod mirrors;
 mod model;
 mod rules;

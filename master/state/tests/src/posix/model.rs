@@ -187,9 +187,10 @@ impl Model {
         result: &Result<T, Refusal>,
         what: &dyn std::fmt::Debug,
     ) {
+        let once = self.is_upgraded();
         let after = after.filter(|after| {
             let exceeds = |(ino, limit): (&Ino, &u64)| {
-                after.is_live(*ino) && after.bytes(*ino) > self.tree.bytes(*ino).max(*limit)
+                after.is_live(*ino) && after.bytes(*ino, once) > self.tree.bytes(*ino, once).max(*limit)
             };
             !self.quotas.iter().any(exceeds)
         });
@@ -257,6 +258,10 @@ impl Model {
                 });
             }
         }
+    }
+
+    fn is_upgraded(&self) -> bool {
+        key::require(&self.world.machine.rows, &key::LevelKey).unwrap().level == LEVEL_KNOWN
     }
 
     fn count(&mut self, what: &'static str) {
@@ -343,7 +348,7 @@ impl Model {
                     .unwrap();
             }
             7 if ino != ROOT => {
-                let bytes = self.tree.bytes(ino) + 1 + self.random.below(40) as u64;
+                let bytes = self.tree.bytes(ino, self.is_upgraded()) + 1 + self.random.below(40) as u64;
                 let change = QuotaChange::Set(QuotaLimits {
                     bytes: Some(bytes),
                     entries: None,
@@ -383,9 +388,13 @@ impl Model {
                 assert_eq!(links[at], 2 + direct.count() as u64, "{at}");
                 assert_eq!(
                     self.world.stat(node.ino, "/").unwrap().entry.length,
-                    self.tree.bytes(node.ino),
+                    self.tree.bytes(node.ino, false),
                     "{at}"
                 );
+                if self.quotas.contains_key(&node.ino) {
+                    let used = read::quota(&self.world.machine.rows, &path(at)).unwrap().own.bytes;
+                    assert_eq!(used, self.tree.bytes(node.ino, self.is_upgraded()), "{at}");
+                }
                 continue;
             }
             let known = self.tree.names(ROOT, node.ino) + self.names_in_trash(node.ino);
@@ -478,6 +487,8 @@ fn random_mutations_agree_with_a_naive_file_system() {
                     .apply(&Command::SetLevel { level: LEVEL_KNOWN })
                     .0
                     .unwrap();
+                // This counts the hard links that exist already.
+                model.world.machine.settle();
             }
             model.step();
             model.compare(false);

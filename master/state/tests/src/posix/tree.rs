@@ -80,14 +80,16 @@ impl Tree {
         listing
     }
 
-    /// Returns the bytes below a directory. Each name counts.
-    pub(super) fn bytes(&self, directory: Ino) -> u64 {
+    /// Returns the bytes below a directory. Each name counts, unless each file is to count `once`.
+    pub(super) fn bytes(&self, directory: Ino, once: bool) -> u64 {
         let bytes = |node: Node| match node.kind {
             Kind::File(bytes) => bytes.len(),
             Kind::Symlink => LINK_TARGET.len(),
             Kind::Directory | Kind::Fifo => 0,
         };
-        self.list(directory).into_values().map(bytes).sum::<usize>() as u64
+        let mut seen = BTreeSet::new();
+        let nodes = self.list(directory).into_values();
+        nodes.filter(|node| seen.insert(node.ino) || !once).map(bytes).sum::<usize>() as u64
     }
 
     /// Returns how many names `ino` has below `directory`.

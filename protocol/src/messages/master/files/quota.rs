@@ -45,7 +45,7 @@ pub struct QuotaUse {
     pub depth: u16,
     /// The limits; both `None` if this is the directory asked for and it has no quota.
     pub limits: QuotaLimits,
-    /// Bytes of the files below.
+    /// Bytes of the files below. If the directory has a quota, a file with several names counts once.
     pub bytes: u64,
     /// Number of files and directories below.
     pub entries: u64,

@@ -38,8 +38,9 @@ pub(super) async fn a_write_is_refused_by_the_quota_above_any_name() {
         program.link("free/f", "limited/a").await?;
         assert_eq!(append(&program, "free/f", 101).await, Err(Errno::DQUOT));
         program.link("free/f", "limited/b").await?;
-        assert_eq!(append(&program, "limited/a", 51).await, Err(Errno::DQUOT));
-        append(&program, "free/f", 50).await
+        assert_eq!(append(&program, "limited/a", 101).await, Err(Errno::DQUOT));
+        // Its two names there count once.
+        append(&program, "free/f", 100).await
     };
     calls.await.expect("the other calls fit the quota");
 }

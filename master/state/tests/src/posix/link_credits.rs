@@ -1,0 +1,156 @@
+//! Large trees with hard links move among quotas, while ticks recount them. A quota must never count less than its files, and
+//! must count exactly those once the ticks are done.
+
+use gabion_protocol::messages::master::{QuotaChange, QuotaLimits};
+
+use super::*;
+use crate::random::Random;
+
+const ROOT: Ino = Ino::ROOT;
+const PLACES: [&str; 4] = ["/a", "/a/inner", "/b", "/plain"];
+/// More entries than one command recounts.
+const LARGE: usize = 1100;
+
+impl World {
+    fn change_quota(&mut self, at: &str, bytes: Option<u64>) {
+        let limits = QuotaLimits { bytes, entries: None };
+        let change = bytes.map_or(QuotaChange::Clear, |_| QuotaChange::Set(limits));
+        self.run(ClientCommand::SetQuota { path: path(at), change }).unwrap();
+    }
+
+    /// Creates a file of 10 bytes.
+    fn small_file(&mut self, at: &str) -> Ino {
+        self.client.put(&mut self.machine, at, 1).ino
+    }
+
+    fn add_link(&mut self, file: Ino, at: &str) -> Result<Mutated, Refusal> {
+        self.mutate(vec![mutation(ROOT, at, EditAction::HardLink { file })])
+    }
+
+    /// Creates the directory `at` with many empty files, whose names begin with `m`, and with the subdirectories `a` and `z`.
+    fn large_tree(&mut self, at: &str) {
+        for below in ["a", "z"] {
+            let (path, parents, mode) = (path(&format!("{at}/{below}")), true, 0o755);
+            self.run(ClientCommand::Mkdir { path, parents, mode }).unwrap();
+        }
+        let files = Vec::from_iter((0..LARGE).map(|number| mutation(ROOT, &format!("{at}/m{number}"), create_file())));
+        for list in files.chunks(100) {
+            self.mutate(list.to_vec()).unwrap();
+        }
+    }
+
+    /// Returns the paths, inodes and lengths of the files below `top` that are not empty.
+    fn filled_files(&self, top: &str) -> Vec<(String, Ino, u64)> {
+        let (mut found, mut unseen) = (Vec::new(), vec![read::stat(&self.machine.rows, &path(top)).unwrap().ino]);
+        let mut paths = BTreeMap::from([(unseen[0], top.trim_end_matches('/').to_owned())]);
+        while let Some(directory) = unseen.pop() {
+            let prefix = key::DentryKey::prefix(directory);
+            let entries = key::scan_prefix::<key::DentryKey>(&self.machine.rows, &prefix, usize::MAX).unwrap();
+            for (row, entry) in entries.into_iter().filter(|(row, _)| !row.name.starts_with('m')) {
+                let at = format!("{}/{}", paths[&directory], row.name);
+                match key::require(&self.machine.rows, &InodeKey(entry.ino)).unwrap().file() {
+                    Some(content) => found.push((at, entry.ino, content.length)),
+                    None => {
+                        unseen.push(entry.ino);
+                        paths.insert(entry.ino, at);
+                    }
+                }
+            }
+        }
+        found
+    }
+
+    fn used(&self, at: &str) -> u64 {
+        read::quota(&self.machine.rows, &path(at)).unwrap().own.bytes
+    }
+
+    /// Returns what each quota counts, and what it should count.
+    fn uses(&self) -> Vec<(u64, u64)> {
+        let (quotas, _) = gabion_state::space::quotas::page(&self.machine.rows, None, 100).unwrap();
+        let expected = |at: &str| {
+            let files = self.filled_files(at).into_iter().map(|(_, ino, length)| (ino, length));
+            BTreeMap::from_iter(files).values().sum()
+        };
+        Vec::from_iter(quotas.iter().map(|quota| (quota.usage.bytes, expected(&quota.path))))
+    }
+}
+
+#[test]
+fn a_quota_never_counts_too_little_and_ends_up_exact() {
+    let mut start = World::at_level(LEVEL_KNOWN);
+    for (at, tree) in PLACES.into_iter().zip(["x", "y", "w", "v"]) {
+        start.large_tree(&format!("{at}/{tree}"));
+    }
+    for at in ["/", "/a", "/a/inner", "/b"] {
+        start.change_quota(at, Some(1 << 40));
+    }
+    let mut inexact = 0;
+    for seed in 0..u64::from(scaled(24)) {
+        let (mut world, mut random) = (start.fork(), Random(seed));
+        for step in 0..150 {
+            let trees = PLACES.iter().flat_map(|at| ["x", "y", "w", "v"].map(|tree| format!("{at}/{tree}")));
+            let trees = Vec::from_iter(trees.filter(|at| world.stat(ROOT, at).is_some()));
+            let Some(tree) = random.pick(trees.iter()) else { break };
+            let (place, part) = (random.pick(PLACES).unwrap(), ["a", "z"][random.below(2)]);
+            let free = format!("{}/{step}", [place, &format!("{tree}/{part}")][random.below(3).min(1)]);
+            let file = random.pick(world.filled_files("/"));
+            // Many of these are refused, because a directory is gone or in the way.
+            match (random.below(20), file) {
+                (0, _) | (_, None) => drop(world.small_file(&free)),
+                (1..=7, Some((_, file, _))) => drop(world.add_link(file, &free)),
+                (8, Some((at, ..))) => drop(world.run(remove(&at, false))),
+                (9, Some((at, ..))) => drop(world.run(rename(&at, &free, false))),
+                (10, Some((_, file, _))) => drop(world.mutate(vec![mutation(file, "/", truncate(step))])),
+                (11..=13, _) => drop(world.run(rename(tree, &format!("{place}/{}", &tree[tree.len() - 1..]), false))),
+                (14, _) => drop(world.run(rename(&format!("{tree}/{part}"), &free, false))),
+                (15, _) if random.one_in(4) => drop(world.run(remove(tree, true))),
+                (15, _) => drop((world.run(discard(tree)), world.machine.tick(0), world.run(restore(tree, None)))),
+                (16, _) => world.change_quota(place, random.one_in(2).then_some(1 << 40)),
+                (17, _) => {
+                    world.machine.settle();
+                    let uses = world.uses();
+                    assert!(uses.iter().all(|(used, expected)| used == expected), "{seed}, {step}: {uses:?}");
+                }
+                _ => drop(world.machine.tick(0)),
+            }
+            let uses = world.uses();
+            assert!(uses.iter().all(|(used, expected)| used >= expected), "{seed}, {step}: {uses:?}");
+            inexact += usize::from(uses.iter().any(|(used, expected)| used > expected));
+        }
+        world.machine.check();
+        world.reclaim_all();
+        world.machine.check();
+        assert!(world.uses().iter().all(|(used, expected)| used == expected), "{seed}");
+    }
+    assert!(inexact > 0, "no recount was ever queued");
+}
+
+#[test]
+fn a_large_tree_that_fits_only_with_its_links_returns_from_the_trash() {
+    let mut world = World::at_level(LEVEL_KNOWN);
+    world.large_tree("/q/tree");
+    world.change_quota("/q", Some(15));
+    let file = world.small_file("/q/tree/z/f");
+    world.add_link(file, "/q/tree/z/g").unwrap();
+    assert_eq!(read::growth_left(&world.machine.rows, &path("/q/tree/z/f"), false).unwrap(), Some(5));
+    world.run(discard("/q/tree")).unwrap();
+    world.machine.settle();
+    assert_eq!(world.used("/q"), 0);
+    world.run(restore("/q/tree", None)).unwrap();
+    assert_eq!(world.used("/q"), 10);
+}
+
+#[test]
+fn links_from_before_the_upgrade_count_once_after_it() {
+    let mut world = World::at_level(LEVEL_KNOWN - 1);
+    world.large_tree("/q");
+    world.change_quota("/q", Some(100));
+    let file = world.small_file("/q/a/f");
+    world.add_link(file, "/q/z/g").unwrap();
+    world.machine.settle();
+    assert_eq!(world.used("/q"), 20);
+    world.machine.apply(&Command::SetLevel { level: LEVEL_KNOWN }).0.unwrap();
+    world.machine.settle();
+    assert_eq!(world.used("/q"), 10);
+    world.machine.check();
+}
