@@ -5,11 +5,12 @@
 
 use std::sync::Arc;
 
+use gabion_protocol::messages::master::SpaceBreakdown;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::accounting::held_views::HeldViews;
-use super::accounting::memory::Breakdowns;
+use super::accounting::memory::{Breakdowns, TreeBreakdowns};
 use super::chunkservers::memory::ServerMemory;
 use super::classes::memory::Classes;
 use super::keys::memory::KeyMemory;
@@ -50,7 +51,8 @@ pub(crate) struct Memory {
     pub(crate) levels: Levels,
     pub(crate) holders: Mutex<Holders>,
     pub(crate) server_scans: ServerScans,
-    pub(crate) breakdowns: Arc<Breakdowns>,
+    pub(crate) breakdowns: Arc<Breakdowns<SpaceBreakdown>>,
+    pub(crate) tree_breakdowns: TreeBreakdowns,
     pub(crate) held_views: Arc<HeldViews>,
     pub(crate) nonces: Nonces,
     pub(crate) exports: Exports,

@@ -62,6 +62,14 @@ fn the_command_the_metrics_and_the_page_show_what_fills_the_disks() {
     });
     let parts = ["files", "trash", "snapshots"].map(|part| report["parts"][part].clone());
     assert_eq!(parts, [MIB, 2 * MIB, 3 * MIB]);
+    let tree = run(&cluster, "admin space / -o json").ok().json();
+    assert_eq!(tree["directories"][0]["path"], "/salaries");
+    assert_eq!(
+        ["files", "trash", "snapshots"].map(|part| tree["directories"][0]["parts"][part].clone()),
+        parts
+    );
+    let mistyped = cluster.operator().args(["admin", "space", "/typo"]);
+    mistyped.run().fails(3, &["/typo"]);
     assert!(run(&cluster, "admin space").text().contains("A forecast needs 7 days"));
     let series = ["{part=\"snapshots\"} 3145728", "gabion_quotas{state=\"ok\"} 1"];
     shows(&cluster, "m1", "/metrics", 200, &series);

@@ -48,7 +48,10 @@ pub(crate) fn run(context: &Context, admin: Admin) -> LocalBoxFuture<'_, Result<
         Admin::Health(health) => Box::pin(health::run(context, health)),
         Admin::Events(events) => Box::pin(events::run(context, events)),
         Admin::Notify(args) => Box::pin(notify::run(context, args)),
-        Admin::Space(printing) => Box::pin(space::run(context, printing)),
+        Admin::Space { path, printing } => match path {
+            Some(path) => Box::pin(space::tree(context, path, printing)),
+            None => Box::pin(space::run(context, printing)),
+        },
         Admin::Raft(raft) => match raft {
             Raft::Status(status) => Box::pin(raft::status(context, status)),
             Raft::Add(add) => Box::pin(raft::add(context, add)),

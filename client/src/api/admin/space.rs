@@ -2,13 +2,15 @@
 
 use gabion_protocol::health::growth::Growth;
 use gabion_protocol::messages::master::{
-    Admin, Call, Capacity, DirectoryQuota, FreedSpace, Response, SpaceAnswer, SpaceBreakdown, SpaceRequest,
+    Admin, Call, Capacity, DirectoryQuota, FreedSpace, Response, SpaceAnswer, SpaceBreakdown, SpaceRequest, TreeSpace,
 };
 use gabion_protocol::process::monotonic;
 use gabion_protocol::{ErrorCode, FsPath, WireError};
 
 use crate::base::error::{Context as _, unpack};
 use crate::{Error, Operator};
+
+const WHAT: &str = "cannot determine what fills the disks";
 
 impl Operator {
     /// Returns all quotas with their use, in the order of their paths. Those of removed directories are left out.
@@ -41,20 +43,43 @@ impl Operator {
     /// # Errors
     /// [`ErrorCode::Busy`] if the leader has not finished any count by then; otherwise as [`Self::quotas`].
     pub async fn space_breakdown(&self) -> Result<SpaceBreakdown, Error> {
-        let (what, began) = (|| "cannot determine what fills the disks", monotonic());
+        let ask = || async {
+            let answer = self.state.masters.admin(Admin::Space(SpaceRequest::Breakdown)).await;
+            unpack!(answer, Response::Space(SpaceAnswer::Breakdown { last, is_counting }) => (last, is_counting))
+                .context(|| WHAT)
+        };
+        self.wait_for_count(ask).await
+    }
+
+    /// Returns how much space the tree at `path` takes, as [`Self::space_breakdown`] does for the cluster.
+    ///
+    /// # Errors
+    /// [`ErrorCode::NotFound`] if the path neither exists nor takes any space; otherwise as [`Self::space_breakdown`].
+    pub async fn tree_space(&self, path: &FsPath) -> Result<TreeSpace, Error> {
+        let ask = || async {
+            let request = Admin::Space(SpaceRequest::Tree(path.clone()));
+            let answer = self.state.masters.admin(request).await;
+            unpack!(answer, Response::Space(SpaceAnswer::Tree { last, is_counting }) => (last, is_counting))
+                .context(|| WHAT)
+        };
+        self.wait_for_count(ask).await
+    }
+
+    async fn wait_for_count<T, F>(&self, ask: impl Fn() -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<(Option<T>, bool), Error>>,
+    {
+        let began = monotonic();
         // The leader delays its answer while it counts.
         loop {
-            let answer = self.state.masters.admin(Admin::Space(SpaceRequest::Breakdown)).await;
-            let found =
-                unpack!(answer, Response::Space(SpaceAnswer::Breakdown { last, is_counting }) => (last, is_counting));
-            let (last, is_counting) = found.context(what)?;
+            let (last, is_counting) = ask().await?;
             if !is_counting || monotonic().saturating_sub(began) >= self.config().wait {
                 let unfinished = || {
                     WireError::new(ErrorCode::Busy, "the leader has not finished its first count").help(
                         "the leader continues in the background; try again later, or allow more time with `--wait 10m`",
                     )
                 };
-                return last.ok_or_else(unfinished).context(what);
+                return last.ok_or_else(unfinished).context(|| WHAT);
             }
         }
     }

@@ -59,6 +59,7 @@ impl Master {
                     step: step.await?,
                 }
             }
+            SpaceRequest::Tree(path) => self.tree_space(path).await?,
             SpaceRequest::History => SpaceAnswer::History(read_many(view, |view| Ok(usage_history(view)?)).await?),
         };
         Ok(Response::Space(answer))

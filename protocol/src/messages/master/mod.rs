@@ -45,7 +45,7 @@ pub use admin::settings::{SettingChange, SettingInfo, SettingList, SettingMutabi
 pub use admin::shares::{KeyLimit, RequestLoad, ShareAnswer, ShareRequest, TOP_DEPTH_MAX, Top, TopRow};
 pub use admin::space::{
     DirectoryQuota, FreedSpace, QuotaCounts, ReleasedChunk, RemovalCursor, RemovalStep, SpaceAnswer, SpaceBreakdown,
-    SpaceParts, SpaceRequest,
+    SpaceParts, SpaceRequest, TreeParts, TreeSpace,
 };
 pub use admin::upgrade::{MasterLevel, UpgradeStatus};
 pub use call_rules::{CallRules, Purpose};

@@ -38,11 +38,20 @@ pub(crate) enum Admin {
     #[command(after_help = "\
 The figures are raw disk space, so every replica counts. They add up to the space that `gabion df`
 shows as used. The leader counts in the background, and the command waits for that up to --wait.
+With a path, the command splits the space of that tree and of its largest subdirectories.
 
 Examples:
   # Show how much space files, versions, the trash and snapshots take
-  gabion admin space")]
-    Space(PrintingSizes),
+  gabion admin space
+  # Show which home directories fill the disks
+  gabion admin space /home")]
+    Space {
+        /// Show only this tree, and its subdirectories
+        #[arg(value_parser = remote_path)]
+        path: Option<FsPath>,
+        #[command(flatten)]
+        printing: PrintingSizes,
+    },
     /// Inspect and manage the masters' Raft group
     #[command(subcommand)]
     Raft(Raft),

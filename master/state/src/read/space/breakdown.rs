@@ -35,21 +35,12 @@ pub fn measure(
     counts: &dyn Fn(ServerId) -> bool,
     sample_size: usize,
 ) -> Result<(SpaceParts, bool), RowsError> {
-    let (mut parts, mut sample) = (SpaceParts::default(), Sample::new(sample_size));
-    each(for_each, ChunkKey::ALL, |ChunkKey(id), chunk| {
-        let bytes = |state| {
-            let replicas = chunk.replicas_in(state).filter(|replica| counts(replica.server));
-            chunk.length.saturating_mul(replicas.count() as u64)
-        };
-        parts.garbage += bytes(ReplicaState::Dropping);
-        match (chunk.phase, &chunk.role) {
-            (Phase::Garbage { .. }, _) => parts.garbage += bytes(ReplicaState::Live),
-            (_, ChunkRole::Shard { of, .. }) => sample.offer(id, *of, bytes(ReplicaState::Live)),
-            _ => sample.offer(id, id, bytes(ReplicaState::Live)),
-        }
-        Ok(())
-    })?;
-    let (total, is_exact) = (sample.total, sample.threshold == 0.0);
+    let (sample, garbage) = draw(for_each, counts, sample_size)?;
+    let (total, is_exact) = (sample.total, sample.is_complete());
+    let mut parts = SpaceParts {
+        garbage,
+        ..SpaceParts::default()
+    };
     let mut chunks = sample.into_weights();
     find_holders(rows, for_each, &mut chunks)?;
 
@@ -71,6 +62,29 @@ pub fn measure(
         assigned = so_far;
     }
     Ok((parts, is_exact))
+}
+
+/// Returns a sample of the chunks that are still needed, and the bytes of the other replicas.
+pub(super) fn draw(
+    for_each: ForEach<'_>,
+    counts: &dyn Fn(ServerId) -> bool,
+    sample_size: usize,
+) -> Result<(Sample, u64), RowsError> {
+    let (mut sample, mut garbage) = (Sample::new(sample_size), 0);
+    each(for_each, ChunkKey::ALL, |ChunkKey(id), chunk| {
+        let bytes = |state| {
+            let replicas = chunk.replicas_in(state).filter(|replica| counts(replica.server));
+            chunk.length.saturating_mul(replicas.count() as u64)
+        };
+        garbage += bytes(ReplicaState::Dropping);
+        match (chunk.phase, &chunk.role) {
+            (Phase::Garbage { .. }, _) => garbage += bytes(ReplicaState::Live),
+            (_, ChunkRole::Shard { of, .. }) => sample.offer(id, *of, bytes(ReplicaState::Live)),
+            _ => sample.offer(id, id, bytes(ReplicaState::Live)),
+        }
+        Ok(())
+    })?;
+    Ok((sample, garbage))
 }
 
 /// The chunks of the sample, each with the bytes that it stands for and with what keeps it.
@@ -100,7 +114,7 @@ fn find_holders(rows: &dyn Rows, for_each: ForEach<'_>, chunks: &mut Sampled) ->
     })
 }
 
-fn each<K: Key>(
+pub(super) fn each<K: Key>(
     for_each: ForEach<'_>,
     prefix: &[u8],
     mut visit: impl FnMut(K, K::Value) -> Result<(), RowsError>,
@@ -113,7 +127,7 @@ fn each<K: Key>(
 
 /// A priority sample (Duffield, Lund and Thorup, 2007). The priority of an item is its bytes divided by a uniform random number.
 /// The items with the highest priorities are kept, and each stands for at least as many bytes as the highest priority that was not.
-struct Sample {
+pub(super) struct Sample {
     size: usize,
     /// The bits of each priority, which sort as the positive numbers do, with the bytes and the chunk.
     kept: BinaryHeap<Reverse<(u64, u64, ChunkId)>>,
@@ -146,7 +160,12 @@ impl Sample {
         }
     }
 
-    fn into_weights(self) -> Sampled {
+    /// Returns whether the sample has all chunks.
+    pub(super) fn is_complete(&self) -> bool {
+        self.threshold == 0.0
+    }
+
+    pub(super) fn into_weights(self) -> Sampled {
         let mut chunks = Sampled::new();
         for Reverse((_, bytes, chunk)) in self.kept {
             chunks.entry(chunk).or_insert((0, Holder::Garbage)).0 += bytes.max(self.threshold as u64);

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`quotas`] | lists quotas with their use |
 //! | [`breakdown`] | divides the space in use among files, versions, the trash, snapshots and garbage |
+//! | [`tree`] | does the same for one tree and its subdirectories |
 //! | [`removal`] | finds what removing some snapshots would free |
 //! | `holders` | finds out why the extents of an inode still exist |
 
@@ -11,3 +12,4 @@ pub mod breakdown;
 mod holders;
 pub mod quotas;
 pub mod removal;
+pub mod tree;

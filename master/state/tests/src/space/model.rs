@@ -1,12 +1,12 @@
 //! Random histories. The expected figures come from really deleting things in a copy of the state, and adding up what is left.
 
 use gabion_protocol::messages::master::{
-    Change, ChangeOptions, CopyFiles, Edit, EditAction, FileChange, FreedSpace, SpaceParts, VersionChange,
+    Change, ChangeOptions, CopyFiles, Edit, EditAction, FileChange, FreedSpace, SpaceParts, TreeParts, TreeSpace, VersionChange,
 };
 use gabion_state::erasure::ErasureStep;
 use gabion_state::key::{ChunkKey, ReplicaState};
 use gabion_state::space::breakdown::{self, Visit};
-use gabion_state::space::removal;
+use gabion_state::space::{removal, tree};
 
 use crate::random::Random;
 use crate::*;
@@ -179,6 +179,19 @@ fn measured(machine: &Machine, counts: &dyn Fn(ServerId) -> bool, sample: usize)
     breakdown::measure(&machine.rows, &for_each, counts, sample).unwrap()
 }
 
+fn measured_tree(machine: &Machine, top: &str) -> TreeSpace {
+    let for_each = |prefix: &[u8], visit: Visit<'_>| {
+        let rows = machine.rows.scan(prefix, &key::prefix_end(prefix), usize::MAX)?;
+        rows.iter().try_for_each(|(row, value)| visit(row, value))
+    };
+    tree::measure(&machine.rows, &for_each, &|_| true, (&path(top), breakdown::SAMPLE)).unwrap()
+}
+
+/// Returns the parts in the order of their fields.
+fn listed(parts: TreeParts) -> [u64; 4] {
+    [parts.files, parts.versions, parts.trash, parts.snapshots]
+}
+
 /// Returns what the dry run says, and the number of its steps.
 fn predicted(machine: &Machine, snapshots: &[(FsPath, String)], budget: usize) -> (u64, usize) {
     let (mut freed, mut cursor, mut steps) = (FreedSpace::default(), Vec::new(), 0);
@@ -203,6 +216,8 @@ fn the_parts_and_the_dry_runs_equal_what_deletions_free() {
             (expected, true),
             "seed {seed}"
         );
+        let of_root = [expected.files, expected.versions, expected.trash, expected.snapshots];
+        assert_eq!(listed(measured_tree(&machine, "/").total), of_root, "seed {seed}");
         for (seen, (_, bytes)) in seen.iter_mut().zip(expected.named()) {
             *seen += bytes;
         }
@@ -219,6 +234,40 @@ fn the_parts_and_the_dry_runs_equal_what_deletions_free() {
         seen[..5].iter().all(|bytes| *bytes > 0) && freeing > 20,
         "{seen:?}, {freeing}"
     );
+}
+
+#[test]
+fn each_part_counts_at_the_path_that_it_has_or_had() {
+    let machine = &mut start(LEVEL_KNOWN);
+    for (at, length) in [("/a/d/live", 1), ("/a/d/pinned", 10), ("/a/gone/f", 100), ("/ab/f", 7), ("/v/d/f", 1000)] {
+        put(machine, at, &[length]);
+    }
+    let (top, name) = (FsPath::root(), "s".to_owned());
+    run(machine, ClientCommand::CreateSnapshot { path: top, name }).unwrap();
+    run(machine, remove("/a/d/pinned", false)).unwrap();
+    run(machine, discard("/a/gone")).unwrap();
+    put(machine, "/v/d/f", &[2000]);
+    let file = read::stat(&machine.rows, &path("/a/d/live")).unwrap().ino;
+    for at in ["/a/d/link", "/b/link"] {
+        run(machine, edit(at, EditAction::HardLink { file }, ChangeOptions::default())).unwrap();
+    }
+    for _ in ["before the deleted file is reclaimed", "afterwards"] {
+        for (top, expected) in [
+            ("/a", [3, 0, 300, 30]),
+            ("/a/gone", [0, 0, 300, 0]),
+            ("/b", [3, 0, 0, 0]),
+            ("/v/d", [6000, 3000, 0, 0]),
+            ("/v/d/f", [6000, 3000, 0, 0]),
+        ] {
+            assert_eq!(listed(measured_tree(machine, top).total), expected, "{top}");
+        }
+        let below = measured_tree(machine, "/a").directories;
+        assert_eq!(
+            Vec::from_iter(below.iter().map(|(name, parts)| (name.as_str(), listed(*parts)))),
+            [("gone", [0, 0, 300, 0]), ("d", [3, 0, 0, 30])]
+        );
+        collect(machine);
+    }
 }
 
 #[test]

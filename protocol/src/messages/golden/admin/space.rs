@@ -36,3 +36,11 @@ fn golden_history() {
     let answer = SpaceAnswer::History(vec![(StateTime(4), 5)]);
     pin(SpaceRequest::History, answer, ["03", "03010405"]);
 }
+
+#[test]
+#[rustfmt::skip]
+fn golden_tree() {
+    let total = TreeParts { files: 1, versions: 2, trash: 3, snapshots: 4 };
+    let last = Some(TreeSpace { counted_at_ms: 1, is_exact: true, total, directories: vec![("d".to_owned(), total)] });
+    pin(SpaceRequest::Tree(path()), SpaceAnswer::Tree { last, is_counting: false }, ["04022f70", "04010201010203040101640102030400"]);
+}

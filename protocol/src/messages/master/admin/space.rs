@@ -29,6 +29,8 @@ pub enum SpaceRequest {
     },
     /// Asks how much space was in use on earlier days.
     History,
+    /// Asks how much space a tree takes. The leader starts a new count if the last one for this path is old.
+    Tree(FsPath),
 }
 
 /// The answer to a [`SpaceRequest`]. Append only.
@@ -57,6 +59,13 @@ pub enum SpaceAnswer {
     },
     /// The bytes in use on all chunkservers, once a day, the oldest first.
     History(Vec<(StateTime, u64)>),
+    /// How much space a tree takes.
+    Tree {
+        /// The result of the last count, if this master has finished one.
+        last: Option<TreeSpace>,
+        /// Whether a count is in progress.
+        is_counting: bool,
+    },
 }
 
 /// A directory that has a quota.
@@ -124,6 +133,42 @@ impl SpaceParts {
         self.named()
             .iter()
             .fold(0, |sum, (_, bytes)| sum.saturating_add(*bytes))
+    }
+}
+
+/// The disk space that a tree took at one moment. A chunk that it shares with files elsewhere counts in full.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TreeSpace {
+    /// That moment, in milliseconds since 1970.
+    pub counted_at_ms: i64,
+    /// Whether all chunks were examined. Otherwise the parts are estimated from a sample.
+    pub is_exact: bool,
+    /// The parts for the whole tree.
+    pub total: TreeParts,
+    /// The names and parts of the largest subdirectories, including removed ones, the largest first. A chunk that several of them
+    /// share counts for only one.
+    pub directories: Vec<(String, TreeParts)>,
+}
+
+/// Those of the [`SpaceParts`] that belong to a path. Scripts rely on the names of the fields.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TreeParts {
+    /// The chunks of the present files.
+    pub files: u64,
+    /// The further chunks of their old versions.
+    pub versions: u64,
+    /// The further chunks of the files that have gone from here to the trash.
+    pub trash: u64,
+    /// The further chunks that snapshots show here.
+    pub snapshots: u64,
+}
+
+impl TreeParts {
+    /// Returns the sum of all parts.
+    #[must_use]
+    pub fn sum(&self) -> u64 {
+        let parts = [self.files, self.versions, self.trash, self.snapshots];
+        parts.into_iter().fold(0, u64::saturating_add)
     }
 }
 
