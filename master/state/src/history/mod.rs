@@ -5,6 +5,7 @@
 //! | `pins` | stores which revisions of which directories are kept |
 //! | `scope` | finds a pin that sees a value |
 //! | `preserve` | stores old values when a command changes or removes them |
+//! | `settings` | does the same for the quotas and the policies of directories |
 //! | `prune` | deletes the old values that no pin sees any more |
 //! | `read` | finds the value as of a revision |
 //! | `tracking` | records which entries have changed |
@@ -19,6 +20,7 @@ pub(super) mod preserve;
 pub mod prune;
 mod read;
 mod scope;
+pub(crate) mod settings;
 pub(crate) mod slot;
 pub(crate) mod subdirectories;
 pub(super) mod tracking;

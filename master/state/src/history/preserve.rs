@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 
 use super::scope::SnapshotScope;
-use super::{pins, tracking};
+use super::{pins, settings, tracking};
 use crate::chunks;
 use crate::store::invocation::Purpose;
 use crate::store::key::{
@@ -67,6 +67,9 @@ type OldValues = BTreeMap<RowKey, OldValue>;
 pub(crate) fn preserve(tx: &mut Tx<'_>) -> Result<(), RowsError> {
     if !pins::exist(tx.rows())? {
         return Ok(());
+    }
+    if tx.is_upgraded() {
+        settings::preserve(tx)?;
     }
     // A snapshot that this command creates sees the values after the command, not those before.
     let newest = pins::summary(tx.base())?.map(|summary| summary.newest);

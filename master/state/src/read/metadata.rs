@@ -5,7 +5,7 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{LISTED_ATTRIBUTES_BYTES_MAX, SNAPSHOT_DIRECTORY};
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{
-    AttributeFilter, Attributes, Computed, FileTime, Metadata, MetadataPage, MetadataQuery, MetadataRead, PosixStat,
+    AttributeFilter, Attributes, Computed, DirectorySettings, FileTime, Metadata, MetadataPage, MetadataQuery, MetadataRead, PosixStat,
     VersionState,
 };
 use gabion_protocol::path::FsPath;
@@ -76,6 +76,8 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
     let has_age = at.is_none() && filter.wants(Computed::Age);
     let has_use = at.is_none() && inode.is_directory() && filter.wants(Computed::DirectoryUse);
     let directory_use = has_use.then(|| arrival::directory_use(rows, (ino, inode), &stored));
+    let has_settings = inode.is_directory() && filter.wants(Computed::Settings);
+    let settings = has_settings.then(|| history::settings::of(rows, ino, at)).transpose()?;
     let wants_ordinary = *filter == AttributeFilter::All || filter.wants(Computed::Ordinary);
     let of_users = stored.extended.iter().filter(|(name, _)| is_shown_by_mounts(name));
     let are_small =
@@ -118,6 +120,7 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
             .transpose()?
             .unwrap_or_default(),
         directory_use: directory_use.transpose()?.unwrap_or_default(),
+        settings: settings.filter(|own| *own != DirectorySettings::default()).map(Box::new),
     })
 }
 

@@ -8,7 +8,7 @@ use crate::messages::master::{Age, AttributeFilter, Attributes, Computed, Direct
 use crate::messages::{decode, encode};
 
 /// The name of each field, in the order of the variants.
-const NAMES: [(Computed, &str); 10] = [
+const NAMES: [(Computed, &str); 12] = [
     (Computed::EntriesStamp, "\0entries"),
     (Computed::HoleBytes, "\0holes"),
     (Computed::Posix, "\0posix"),
@@ -19,6 +19,8 @@ const NAMES: [(Computed, &str); 10] = [
     (Computed::UserAttributes, "\0user"),
     (Computed::Age, "\0age"),
     (Computed::DirectoryUse, "\0directory-use"),
+    (Computed::Settings, "\0settings"),
+    (Computed::Symlinks, "\0symlinks"),
 ];
 
 fn name_of(field: Computed) -> &'static str {
@@ -42,7 +44,7 @@ impl Serialize for Extended<'_> {
         let age = Some(&found.age).filter(|age| **age != Age::default());
         let directory_use = Some(&found.directory_use).filter(|reason| **reason != DirectoryUse::default());
         // All masters must store the same bytes for a reply, so the order is part of the format.
-        let values: [(Computed, Option<Vec<u8>>); 9] = [
+        let values: [(Computed, Option<Vec<u8>>); 10] = [
             (Computed::PathRevisions, numbers(&found.path_revisions)),
             (Computed::EntriesStamp, numbers(found.entries_stamp.as_slice())),
             (Computed::HoleBytes, numbers(holes.as_slice())),
@@ -52,6 +54,7 @@ impl Serialize for Extended<'_> {
             (Computed::UserAttributes, found.omits_user_attributes.then(Vec::new)),
             (Computed::Age, age.map(encode)),
             (Computed::DirectoryUse, directory_use.map(encode)),
+            (Computed::Settings, found.settings.as_ref().map(encode)),
         ];
         let computed = values
             .iter()
@@ -79,7 +82,8 @@ fn set_field(found: &mut Metadata, name: &str, value: &[u8]) -> Option<()> {
         Computed::UserAttributes => found.omits_user_attributes = true,
         Computed::Age => found.age = decode(value).ok()?,
         Computed::DirectoryUse => found.directory_use = decode(value).ok()?,
-        Computed::Ordinary => return None,
+        Computed::Settings => found.settings = decode(value).ok(),
+        Computed::Ordinary | Computed::Symlinks => return None,
     }
     Some(())
 }
@@ -153,7 +157,7 @@ mod tests {
     use crate::ids::Ino;
     use crate::keys::hex;
     use crate::messages::golden::samples::entry;
-    use crate::messages::master::{Entry, FileTime, InodeRevision, PosixStat, VersionInfo, VersionState};
+    use crate::messages::master::{DirectorySettings, Entry, FileTime, InodeRevision, PosixStat, QuotaLimits, VersionInfo, VersionState};
 
     #[test]
     fn computed_fields_keep_their_names_and_bytes() {
@@ -181,6 +185,14 @@ mod tests {
                 is_complete: true,
             },
             directory_use: DirectoryUse::Configured,
+            settings: Some(Box::new(DirectorySettings {
+                quota: Some(QuotaLimits {
+                    bytes: Some(6),
+                    entries: None,
+                }),
+                version_expiry_ms: Some(7),
+                ..DirectorySettings::default()
+            })),
             ..Metadata::new(entry())
         };
         found.attributes.extended.push(("\0hidden:a".to_owned(), vec![9]));
@@ -202,6 +214,7 @@ mod tests {
                 "\0user ",
                 "\0age 010501",
                 "\0directory-use 02",
+                "\0settings 0101060000000107",
                 "\0hidden:a 09",
             ]
         );

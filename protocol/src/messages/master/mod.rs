@@ -62,7 +62,7 @@ pub use files::edit::{
 pub use files::handle::FileHandle;
 pub use files::key_listing::{KeyPage, KeyQuery, ListedKey, ListedVersion, VersionPage};
 pub use files::metadata::{
-    Age, AttributeFilter, Computed, DirectoryUse, Metadata, MetadataPage, MetadataQuery, MetadataRead,
+    Age, AttributeFilter, Computed, DirectorySettings, DirectoryUse, Metadata, MetadataPage, MetadataQuery, MetadataRead,
 };
 pub use files::namespace::{
     ChunkGrant, CopyFiles, Entry, EntryKind, Extent, FileVersion, Located, Page, Seal, UploadOptions,

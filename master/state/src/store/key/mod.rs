@@ -80,7 +80,7 @@ pub use trash::{
     KeptOpen, NextDirectoryExpiry, Readers, ReclaimProgress, RemovedDirectory, TrashPath, TrashRecord, Unlinked,
 };
 pub use upload::{Resumable, UploadTarget, WriteLease};
-pub use versions::{Version, VersionRole, VersionedTree};
+pub use versions::{Version, VersionExpiry, VersionRole, VersionedTree};
 
 /// The typed key of a row.
 pub trait Key: Sized {

@@ -539,6 +539,9 @@ table! {
     /// The versioned directories, and all directories above them.
     VersionedTree = 80: VersionedTreeKey(Ino) => VersionedTree,
 
+    /// The versioned directories whose old versions expire.
+    VersionExpiry = 81: VersionExpiryKey(Ino) => VersionExpiry,
+
     /// The ends of mirrors.
     Mirror = 90: MirrorKey {
         /// The directory.

@@ -75,3 +75,10 @@ pub struct VersionedTree {
     /// For a versioned directory, the latest deadline that any of its versions has had in compliance mode.
     pub compliance_until: Option<Deadline>,
 }
+
+/// How long a versioned directory keeps its old versions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VersionExpiry {
+    /// The milliseconds for which a version must have been old.
+    pub after_ms: u64,
+}

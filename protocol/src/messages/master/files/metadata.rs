@@ -2,9 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::classes::StoragePolicy;
 use crate::ids::{Ino, SessionId};
 use crate::messages::master::{
-    Attributes, Entry, FileVersion, InodeRevision, PosixStat, VersionInfo, VersionState, Versioning,
+    Attributes, Entry, ErasurePolicy, FileVersion, InodeRevision, PosixStat, QuotaLimits, VersionInfo, VersionState, Versioning,
 };
 use crate::path::FsPath;
 use crate::permissions::ACL_ATTRIBUTES;
@@ -48,6 +49,8 @@ pub struct Metadata {
     pub age: Age,
     /// Why this directory exists.
     pub directory_use: DirectoryUse,
+    /// The settings of a directory that has any. In a snapshot, they are those that it had then.
+    pub settings: Option<Box<DirectorySettings>>,
 }
 
 impl Metadata {
@@ -69,6 +72,7 @@ impl Metadata {
             omits_user_attributes: false,
             age: Age::default(),
             directory_use: DirectoryUse::default(),
+            settings: None,
         }
     }
 
@@ -139,6 +143,19 @@ pub enum DirectoryUse {
     Configured,
 }
 
+/// The settings that a directory has itself **[format]**. See also [`Metadata::versioning`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct DirectorySettings {
+    /// Its quota.
+    pub quota: Option<QuotaLimits>,
+    /// Its storage policy.
+    pub storage: Option<StoragePolicy>,
+    /// Its erasure coding policy.
+    pub erasure: Option<ErasurePolicy>,
+    /// How long a versioned directory keeps its old versions, in milliseconds. Snapshots omit this, so that no restore revives it.
+    pub version_expiry_ms: Option<u64>,
+}
+
 /// A page of a directory. It is shorter than asked for if the attributes fill a message.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MetadataPage {
@@ -181,6 +198,10 @@ pub enum Computed {
     Age,
     /// The field `directory_use`.
     DirectoryUse,
+    /// The field `settings`.
+    Settings,
+    /// The versions that are symlinks. They are not S3 objects, so queries for versions omit them by default.
+    Symlinks,
 }
 
 /// The extended attributes and the computed fields that an answer should have.
@@ -237,10 +258,22 @@ impl AttributeFilter {
     /// Returns this filter together with [`Computed::Versions`].
     #[must_use]
     pub fn and_versions(self) -> Self {
+        self.and(Computed::Versions)
+    }
+
+    /// Returns this filter together with [`Computed::Symlinks`].
+    #[must_use]
+    pub fn and_symlinks(self) -> Self {
+        self.and(Computed::Symlinks)
+    }
+
+    /// Returns this filter together with `field`.
+    #[must_use]
+    pub fn and(self, field: Computed) -> Self {
         match self {
-            _ if self.wants(Computed::Versions) => self,
-            Self::All => Self::all_with_versions(),
-            _ => Self::computed(&[self.fields(), &[Computed::Versions]].concat(), self.names()),
+            _ if self.wants(field) => self,
+            Self::All => Self::computed::<&str>(&[field, Computed::Ordinary], []),
+            _ => Self::computed(&[self.fields(), &[field]].concat(), self.names()),
         }
     }
 
