@@ -83,11 +83,15 @@ impl Editor {
         let editor = Arc::clone(self.0.get()?);
         exit::postpone(rank, path, move |verdict| async move {
             match verdict {
-                Verdict::Store => editor.lock_owned().await.flush().await,
+                Verdict::Store => editor.lock_owned().await.close().await,
                 Verdict::Discard => Ok(()),
             }
         });
         Ok(())
+    }
+
+    fn close(&self) -> PyResult<Call> {
+        self.call(|mut file| async move { file.close().await.map(|()| file.length()) })
     }
 
     fn flush(&self) -> PyResult<Call> {

@@ -145,7 +145,11 @@ impl Names {
     }
 
     fn truncate(&self, path: Path, length: u64) -> PyResult<Call> {
-        self.call(|client| async move { client.open_file(&path.0).await?.truncate(length).await })
+        self.call(|client| async move {
+            let file = client.open_file(&path.0).await?;
+            file.truncate(length).await?;
+            file.close().await
+        })
     }
 
     fn capacity(&self) -> PyResult<Call> {

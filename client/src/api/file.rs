@@ -8,7 +8,7 @@ use bytes::Bytes;
 use gabion_protocol::hint::FileName;
 use gabion_protocol::limits::{FILE_BYTES_MAX, NAME_BYTES_MAX, SMALL_CHUNK_BYTES, WRITE_LEASE_MS_MAX};
 use gabion_protocol::messages::master::{
-    Change, ChangeOptions, Entry, Metadata, MutationTimes, Op, Response, SpliceAt,
+    AttributeFilter, Change, ChangeOptions, Entry, Metadata, MutationTimes, Op, Response, SpliceAt, VersionChange,
 };
 use gabion_protocol::permissions::{SETGID, SETUID};
 use gabion_protocol::{ErrorCode, FsPath, Ino, WireError};
@@ -314,17 +314,40 @@ impl File {
         Appender::new(self.0.target.clone(), Arc::clone(&self.0) as _)
     }
 
-    /// Ends the write lease of this handle and all its clones and waits until that is done. Dropping the last clone
-    /// does the same in the background. Without a lease there is nothing to do.
+    /// Closes the file, so that a versioned directory keeps its present content when it is next written to. This also ends the write
+    /// lease of this handle and all its clones. Dropping the last clone only ends the lease, in the background.
     ///
     /// # Errors
     /// Any error of reaching the masters ([`Error`]); the lease then ends by itself.
     pub async fn close(self) -> Result<(), Error> {
-        if self.0.target.lease.is_none() {
-            return Ok(());
+        let ended = self.end_draft().await;
+        if self.0.target.lease.is_some() {
+            self.command(Change::EndLease, || format!("close {}", self.path())).await?;
         }
-        let closed = self.command(Change::EndLease, || format!("close {}", self.path()));
-        closed.await.map(drop)
+        ended.map(drop)
+    }
+
+    /// Ends the draft of a versioned file, and returns whether it was one. For any other file, this costs only a query.
+    #[doc(hidden)]
+    pub async fn end_draft(&self) -> Result<bool, Error> {
+        let state = Arc::clone(&self.0.target.client);
+        if !state.masters.is_upgraded() {
+            return Ok(false);
+        }
+        let (file, itself) = (Client { state }.at(self.ino()), FsPath::root());
+        let ended = async {
+            let found = file.stat(&itself, AttributeFilter::None.and_versions()).await?;
+            let is_draft = found.version_info().is_some_and(|version| version.is_draft);
+            if is_draft {
+                file.update(&itself, VersionChange::EndDraft.into()).await?;
+            }
+            Ok::<_, Error>(is_draft)
+        };
+        match Box::pin(ended).await {
+            // Another client has removed or replaced the file.
+            Err(error) if error.is_not_found() => Ok(false),
+            ended => ended.map_err(|error| self.cannot(format!("close {}", self.path()), error)),
+        }
     }
 
     async fn command(&self, change: Change, what: impl Fn() -> String) -> Result<Response, Error> {

@@ -166,7 +166,8 @@ async fn copy(mut from: impl AsyncRead + Unpin, to: &mut Appender, bar: &FilePro
 pub(crate) async fn truncate(context: &Context, truncate: Truncate) -> Result<(), Failure> {
     for_all(&truncate.paths, "file", "truncated", async |path| {
         let file = context.client.open_file(path).await?;
-        Ok(file.truncate(truncate.size.0).await?)
+        file.truncate(truncate.size.0).await?;
+        Ok(file.close().await?)
     })
     .await
 }

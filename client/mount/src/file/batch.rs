@@ -90,6 +90,8 @@ pub(super) struct Batch {
     pub(super) is_awaited: bool,
     /// Whether the last append may be only the first part of a `write` call, which the kernel has cut at the end of a page.
     pub(super) may_end_in_mid_write: bool,
+    /// Whether the program has closed the file after these edits.
+    pub(super) ends_draft: bool,
     /// The authors of the edits. If one of them loses a lock, the batch is discarded.
     authors: Vec<Author>,
     /// Bytes that were written, also those that were overwritten since: they may be part of the same allocation.
@@ -108,6 +110,7 @@ impl Batch {
             is_acknowledged: false,
             is_awaited: false,
             may_end_in_mid_write: false,
+            ends_draft: false,
             authors: Vec::new(),
             bytes: 0,
             began: Instant::now(),
@@ -193,6 +196,7 @@ impl Batch {
             length,
             attributes,
             times,
+            ends_draft: self.ends_draft,
         };
         let attempt = |clients: Clients| {
             let (changes, file, turn, allocation) = (&changes, file(&clients), turn.clone(), self.allocation);

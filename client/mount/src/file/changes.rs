@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use gabion_client::{AttributeUpdate, ChangeOptions, Error, ErrorCode, File, Ino, Metadata, Precondition, RangeWrite};
-use gabion_protocol::messages::master::MutationTimes;
+use gabion_protocol::messages::master::{MutationTimes, VersionChange};
 
 /// The masters' answer to a batch that they have committed, or their future answer to one that is queued.
 #[derive(Debug)]
@@ -25,6 +25,8 @@ pub(crate) struct Changes {
     pub(crate) length: Option<u64>,
     pub(crate) attributes: AttributeUpdate,
     pub(crate) times: MutationTimes,
+    /// Whether the ranges are the last ones before the file is closed. Write-back ignores this, because it queues no versioned file.
+    pub(super) ends_draft: bool,
 }
 
 impl Changes {
@@ -39,10 +41,13 @@ impl Changes {
             let offset = file.append(self.appended.clone()).await?;
             return Ok(Stored::Appended(offset..offset + self.appended.len() as u64));
         }
-        let options = ChangeOptions {
+        let mut options = ChangeOptions {
             attributes: self.attributes.clone(),
             ..ChangeOptions::default()
         };
+        if self.ends_draft {
+            options.attributes.changes.push(VersionChange::EndDraft.into());
+        }
         if let Some(cut) = self.cut {
             // A precondition makes the write atomic, or refuses it as too large.
             let atomic = ChangeOptions {

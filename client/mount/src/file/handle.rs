@@ -63,6 +63,8 @@ struct State {
     has_overwritten: bool,
     /// Whether a descriptor of it was closed, and nothing was written since.
     is_closed: bool,
+    /// Whether closing one of its descriptors has ended a draft.
+    has_ended_draft: bool,
     /// The error of a refused write, if the handle keeps failing after it.
     refusal: Option<Errno>,
     /// How many of the file's losses have been reported to a writer that only appends.
@@ -109,6 +111,7 @@ impl Handle {
                 has_edited: false,
                 has_overwritten: false,
                 is_closed: false,
+                has_ended_draft: false,
                 refusal: None,
                 reported: losses,
                 reported_by_sync: losses,
@@ -291,7 +294,12 @@ impl Handle {
         if !self.may_write {
             return Ok(());
         }
-        let flushed = self.file.flush().await;
+        // Every child of a program closes the log that it has inherited. Only the first close and the release therefore end a draft.
+        let has_ended_draft = self.state.lock().has_ended_draft;
+        let flushed = match has_ended_draft {
+            true => self.file.flush().await,
+            false => (self.file.close().await).map(|is_ended| self.state.lock().has_ended_draft |= is_ended),
+        };
         self.update_journal();
         self.set_closed(true);
         let has_edited = self.state.lock().has_edited;

@@ -37,6 +37,10 @@ impl HandleCounts {
         self.get().readers > 0
     }
 
+    pub(crate) fn has_writers(&self) -> bool {
+        self.get().writers > 0
+    }
+
     /// Returns whether a program may have a memory map through which it can change the file.
     pub(crate) fn may_be_mapped(&self) -> bool {
         self.get().mappable > 0

@@ -168,7 +168,7 @@ impl Filesystem {
         };
         handle.leave_journal().await;
         self.context.journal.record(|| Record::Released(number));
-        let file = Arc::clone(&handle.file);
+        let (file, may_write) = (Arc::clone(&handle.file), handle.may_write);
         drop(handle);
         let (locks, ino) = (&self.context.locks, file.node.ino());
         if locks.has_locks(ino, number) {
@@ -176,6 +176,9 @@ impl Filesystem {
             let _ = self.store(&file, LockRange::whole(true)).await;
         }
         locks.release(ino, number);
+        if may_write && !file.handles.has_writers() {
+            file.end_draft().await;
+        }
     }
 }
 

@@ -145,6 +145,7 @@ impl Filesystem {
         let author = self.context.locks.admit_to_file([user; 2], node.ino()).await?;
         let mut truncating = None;
         if let Some(length) = length {
+            let is_by_path = handle.is_none();
             let handle = truncating.insert(match handle {
                 Some(number) => self.handles.get(number)?,
                 None => self.handle(node, OFlag::O_WRONLY, user).await?.into(),
@@ -155,6 +156,9 @@ impl Filesystem {
             };
             self.edit(handle, Edit::Truncate(length), options).await?;
             handle.sync().await?;
+            if is_by_path {
+                handle.file.end_draft().await;
+            }
         }
         if drops_privileges && update.mode.is_none() {
             match update.changes.is_empty() {

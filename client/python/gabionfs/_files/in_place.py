@@ -46,6 +46,7 @@ class Edit(Output):
             self._editor.flush_at_exit(ending.exit_rank, self.path)
         else:
             await self._flush()
+            await self.wait(self._editor.close(), self.path)
 
     def _has_unsaved_data(self) -> bool:
         return self._is_dirty

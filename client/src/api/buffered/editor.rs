@@ -114,6 +114,12 @@ impl Editor {
         Ok(())
     }
 
+    /// Flushes, and then closes the file as [`File::close`] does.
+    pub async fn close(&mut self) -> Result<(), Error> {
+        self.flush().await?;
+        self.file.clone().close().await
+    }
+
     fn check_length(&self, length: u64) -> Result<u64, Error> {
         if length > FILE_BYTES_MAX {
             let message = format!("cannot write to {}: the file would be too long", self.file.path());

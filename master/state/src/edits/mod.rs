@@ -20,12 +20,13 @@ use gabion_protocol::ids::{Ino, SessionId};
 use gabion_protocol::limits::{BATCH_ROWS_MAX, KEEP_OPEN_MS};
 use gabion_protocol::messages::master::{
     AttributeChange, AttributeFilter, AttributeUpdate, ChangeOptions, CopyFiles, Edit, EditAction, FileTime,
-    FileVersion, Metadata, Precondition,
+    FileVersion, Metadata, Precondition, VersionChange,
 };
 use gabion_protocol::path::FsPath;
 use gabion_protocol::permissions::ACCESS_ACL;
 
 use crate::access::{inodes, requests};
+use crate::features::versions::drafts;
 use crate::files::upload_end::{self, CommitChecksum};
 use crate::files::uploads::{self, Owner};
 use crate::files::{chunk_pools, file_copies, new_files, ranges, upload_targets};
@@ -405,8 +406,16 @@ fn update(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, update: &AttributeUpdate) ->
     if plain.is_some() || update.modified_ms.is_some() {
         names::set_mode_and_time(tx, ino, plain, update.modified_ms.map(FileTime::from_ms))?;
     }
-    if !update.changes.is_empty() {
-        attributes::change_of(tx, path, ino, &update.changes)?;
+    // A mount adds this to the last write of every file, which should not rewrite the attributes.
+    let (changes, ends_draft) = match update.changes.split_last() {
+        Some((AttributeChange::Versions(VersionChange::EndDraft), others)) => (others, true),
+        Some(_) | None => (&update.changes[..], false),
+    };
+    if !changes.is_empty() {
+        attributes::change_of(tx, path, ino, changes)?;
+    }
+    if ends_draft {
+        drafts::end(tx, ino)?;
     }
     Ok(())
 }

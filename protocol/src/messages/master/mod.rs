@@ -82,7 +82,7 @@ pub use files::snapshots::{
 pub use files::trash::{DirectoryRemoval, KeptIn, Actor, TrashAfter, TrashCause, TrashEntry, TrashId, TrashLoss, TrashOrigin, TrashPage, TrashRef, TrashTotals};
 pub use files::tree::{TreeCopy, TreeProgress};
 pub use files::versions::{
-    DRAFT_MS, DefaultRetention, RETENTION_MAX, Retention, RetentionMode, RetentionPeriod, SHORT_NAME_BYTES_MAX,
+    DRAFT_MS, DefaultRetention, PUBLISH_MS, RETENTION_MAX, Retention, RetentionMode, RetentionPeriod, SHORT_NAME_BYTES_MAX,
     VERSION_SEPARATOR, VERSIONS_DIRECTORY, VersionAction, VersionChange, VersionId, VersionInfo, VersionState,
     Versioning, archived_path, split_version_position, version_position,
 };

@@ -156,6 +156,33 @@ impl OpenFile {
         outcome(self.send(&mut self.state()))
     }
 
+    /// Does what [`Self::flush`] does, and ends the draft of a versioned file. Returns whether there was anything to end.
+    pub(in crate::file) async fn close(self: &Arc<Self>) -> Result<bool> {
+        let (flushed, is_in_batch) = {
+            let state = &mut *self.state();
+            let can_end = self.context.client.is_upgraded() && state.view.length() > 0;
+            let batch = state.batch.as_mut().filter(|batch| can_end && !batch.is_append());
+            let is_in_batch = batch.map(|batch| batch.ends_draft = true).is_some();
+            (self.send(state), is_in_batch)
+        };
+        outcome(flushed).await?;
+        Ok(is_in_batch || self.end_draft().await)
+    }
+
+    /// Ends the draft that the stored edits have begun, and returns whether there was one. If that fails, it ends after a minute.
+    pub(crate) async fn end_draft(&self) -> bool {
+        let may_be_draft = {
+            let state = &mut *self.state();
+            let version = state.view.known().version_info();
+            let is_draft = version.is_some_and(|version| version.is_draft) && state.view.length() > 0;
+            std::mem::take(&mut state.has_appended) || is_draft
+        };
+        match self.writer.as_ref().filter(|_| may_be_draft) {
+            Some(writer) => writer.end_draft().await.unwrap_or(false),
+            None => false,
+        }
+    }
+
     /// Sends the buffered edits if they have waited long enough or `is_urgent`, unless too much is on its way.
     pub(crate) fn write_back(self: &Arc<Self>, is_urgent: bool) {
         let state = &mut *self.state();
@@ -248,6 +275,7 @@ impl OpenFile {
                 Stored::Ranges(file) => Some(cache.store_command_answer(self.node, file, sent).metadata.generation),
                 Stored::Appended(range) => {
                     cache.appended(self.node, range.end);
+                    state.has_appended = true;
                     None
                 }
             };

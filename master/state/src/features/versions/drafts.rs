@@ -1,4 +1,7 @@
-//! Decides whether a draft may be superseded without being kept.
+//! Decides whether a draft may be superseded without being kept, and ends it when its writer closes the file.
+//!
+//! A closed draft is never overwritten. For a moment it may still get another name, because programs close a temporary file before
+//! they rename it.
 //!
 //! Invariant: the bytes that were written to a draft stay locked until its retention ends, in this version or in a later one.
 
@@ -8,12 +11,27 @@ use gabion_protocol::ids::{ChunkId, Ino};
 use gabion_protocol::limits::COPY_EXTENTS_MAX;
 use gabion_protocol::path::FsPath;
 
-use super::retention;
+use super::{archive, retention};
 use crate::history::lookup;
 use crate::history::slot::Slot;
-use crate::store::key::{self, ExtentKey, Key as _, Version};
+use crate::store::key::{self, ExtentKey, InodeKey, Key as _, Version};
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::Tx;
+
+/// Ends the draft of `file`, if it is one. An empty file stays a draft, because a shell closes it before it writes the content. So does
+/// a file that is too fragmented to copy, because its next write would otherwise fail.
+pub(crate) fn end(tx: &mut Tx<'_>, file: Ino) -> Result<(), RowsError> {
+    let mut inode = tx.require(&InodeKey(file))?;
+    if let Some(version) = inode.stored_version().filter(|version| version.is_draft(tx.now()))
+        && inode.file().is_some_and(|content| content.length > 0)
+        && archive::can_copy(tx, &inode, inode.names().count())
+    {
+        inode.set_version(version.closed(tx.now()));
+        inode.since = tx.moment();
+        tx.put(&InodeKey(file), &inode);
+    }
+    Ok(())
+}
 
 /// Returns whether `version` is a draft that may become a new version at the path `to`, if that is known. The new version must be
 /// retained for at least as long.
@@ -27,7 +45,7 @@ pub(super) fn may_move(tx: &Tx<'_>, slot: &Slot, version: &Version, to: Option<&
 /// Returns whether `version` is a draft, and a new version at `slots` would be retained for at least as long.
 pub(super) fn may_continue(tx: &Tx<'_>, slots: &[Slot], version: &Version) -> Result<bool, RowsError> {
     let next = retention::by_default(tx, slots)?;
-    Ok(version.is_draft(tx.now())
+    Ok(version.is_unpublished(tx.now())
         && version.retention.is_none_or(|(mode, until)| {
             next.is_some_and(|(next_mode, next_until)| next_mode == mode && next_until.state >= until.state)
         }))
@@ -55,7 +73,7 @@ pub(super) fn may_overwrite(
     (file, version): (Ino, &Version),
     replaced: &[(u64, u64)],
 ) -> Result<bool, RowsError> {
-    if !may_continue(tx, all_slots, version)? {
+    if version.is_closed || !may_continue(tx, all_slots, version)? {
         return Ok(false);
     }
     if version.retention.is_none() {

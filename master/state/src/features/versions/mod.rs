@@ -26,7 +26,7 @@
 pub(crate) mod archive;
 pub(crate) mod attribute_rules;
 pub(crate) mod directories;
-mod drafts;
+pub(crate) mod drafts;
 pub(crate) mod folders;
 pub(crate) mod imports;
 pub(crate) mod large_moves;

@@ -73,7 +73,7 @@ fn enter(tx: &mut Tx<'_>, mut slots: Vec<Slot>, ino: Ino, inode: &mut Inode) -> 
     let before = key::get(tx.base(), &InodeKey(ino))?;
     // A mount creates a file before it writes the content.
     let mut draft_until = (tx.command.edit.time.is_some() && before.is_none()).then(|| tx.now().plus(DRAFT_MS));
-    let (others, mut after) = (Slot::all_of(tx.rows(), inode.names())?, 0);
+    let (others, mut after, mut is_closed) = (Slot::all_of(tx.rows(), inode.names())?, 0, false);
     slots.extend(others.iter().cloned());
     if let Some(version) = inode.version().filter(|_| !others.is_empty()) {
         // No client has seen a version that this command has created, but it may have inherited the lock of a draft.
@@ -85,10 +85,11 @@ fn enter(tx: &mut Tx<'_>, mut slots: Vec<Slot>, ino: Ino, inode: &mut Inode) -> 
             let keeping = Vec::from_iter(others.iter().filter(|slot| slot.keeps(&version)));
             archive::insert_copies(tx, &keeping, ino, inode, version)?;
         }
-        (draft_until, after) = (version.draft_until, version.number);
+        (draft_until, after, is_closed) = (version.draft_until, version.number, version.is_closed);
     }
     inode.set_version(Version {
         draft_until,
+        is_closed,
         ..next_file(tx, &slots, after)?
     });
     Ok(())

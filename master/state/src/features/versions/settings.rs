@@ -5,13 +5,13 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::{VERSIONS_DIRECTORY, VersionChange, Versioning};
 use gabion_protocol::path::FsPath;
 
-use super::retention;
+use super::{drafts, retention};
 use crate::access::inodes;
 use crate::cluster::retention_limit;
 use crate::features::mirror_guard;
 use crate::history::slot::Slot;
 use crate::history::version_index;
-use crate::store::key::{DentryKey, Inode, InodeKey, VersionRole};
+use crate::store::key::{DentryKey, Inode, InodeKey, VersionExpiry, VersionExpiryKey, VersionRole};
 use crate::store::reply::{Refusal, VersionRefusal};
 use crate::store::tx::{ApplyError, Tx};
 
@@ -40,6 +40,14 @@ pub(crate) fn change(
         }
         VersionChange::LegalHold(is_held) => {
             return retention::set_legal_hold(tx, retention::lockable(tx, ino, is_marked)?, is_held);
+        }
+        VersionChange::EndDraft => return Ok(drafts::end(tx, ino)?),
+        VersionChange::Expiry(after_ms) => {
+            old.ok_or(VersionRefusal::NotVersioned)?;
+            inodes::require(tx.rows(), ino, Right::Manage)?;
+            let expiry = after_ms.map(|after_ms| VersionExpiry { after_ms });
+            tx.set(&VersionExpiryKey(ino), expiry.as_ref());
+            return Ok(());
         }
         VersionChange::Enable | VersionChange::Suspend => Versioning {
             is_suspended: change == VersionChange::Suspend,

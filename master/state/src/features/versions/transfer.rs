@@ -14,10 +14,8 @@ use crate::store::tx::{ApplyError, Tx};
 /// Returns the part that `inode` has in versioning, at the state time `now`.
 #[must_use]
 pub fn export(inode: &Inode, now: StateTime) -> Option<VersionState> {
-    Some(match inode.versions.as_ref()? {
-        VersionRole::Directory(settings) => VersionState::Directory(*settings),
-        VersionRole::File(version) => VersionState::File(version.info(now)),
-    })
+    let version = inode.stored_version().map(|version| VersionState::File(version.info(now)));
+    version.or_else(|| inode.versioning().map(VersionState::Directory))
 }
 
 /// Gives the inode `ino`, which must have its name already, the `state` that another cluster has exported. This obeys no lock, so
@@ -59,6 +57,7 @@ pub fn import(tx: &mut Tx<'_>, ino: Ino, state: Option<VersionState>, wall_ms: i
                 draft_until: None,
                 retention,
                 has_legal_hold: info.has_legal_hold,
+                is_closed: false,
             };
             if let Some(slot) = Slot::of_names(tx.rows(), inode.names())? {
                 version_index::note_retention(tx, slot.root, &version)?;

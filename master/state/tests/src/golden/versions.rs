@@ -13,7 +13,7 @@ pub(super) fn all(golden: &mut Golden) {
     let mut file = inode(Body::File(CONTENT));
     file.set_version(Version {
         number: 9, null_number: 8, created_ms: 3, is_marker: false, is_old: true, draft_until: Some(StateTime(5)),
-        retention: Some((mode, until)), has_legal_hold: true,
+        retention: Some((mode, until)), has_legal_hold: true, is_closed: false,
     });
     golden.row("inode.version", &InodeKey(Ino(2)), &file);
     let versions = Some(VersionRole::Directory(Versioning { has_object_lock: true, ..Versioning::default() }));

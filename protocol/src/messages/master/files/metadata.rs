@@ -239,6 +239,7 @@ impl AttributeFilter {
             Computed::Posix,
             Computed::EntriesStamp,
             Computed::UserAttributes,
+            Computed::Versions,
         ];
         Self::computed(&fields, ACL_ATTRIBUTES)
     }

@@ -14,8 +14,10 @@ pub const VERSIONS_DIRECTORY: &str = ".versions";
 pub const VERSION_SEPARATOR: char = '\u{1}';
 /// The longest name to which the separator and a version's number can be added.
 pub const SHORT_NAME_BYTES_MAX: usize = NAME_BYTES_MAX - 17;
-/// A draft becomes permanent when it has not been written to for this many milliseconds.
+/// A draft that nobody closes becomes permanent when it has not been written to for this many milliseconds.
 pub const DRAFT_MS: u64 = 60_000;
+/// A closed draft may be renamed for this many milliseconds without leaving a version at its temporary name.
+pub const PUBLISH_MS: u64 = 3_000;
 /// The longest retention, as in Amazon S3.
 pub const RETENTION_MAX: RetentionPeriod = RetentionPeriod::Years(100);
 
@@ -216,6 +218,12 @@ pub enum VersionChange {
     },
     /// Places or lifts a legal hold. Lifting it needs the `manage` right.
     LegalHold(bool),
+    /// Reports that the writer has closed the file, so that the next write keeps its content. Does nothing unless it is a draft.
+    ///
+    /// This and the following changes need feature level 6.
+    EndDraft,
+    /// Makes the masters delete the versions of a directory that have been old for this many milliseconds. `None` keeps them.
+    Expiry(Option<u64>),
 }
 
 /// An edit of the versions at a path. The answer describes the version concerned.
