@@ -177,11 +177,15 @@ struct Listing<'a> {
 impl<'a> Listing<'a> {
     async fn of(context: &'a Context, path: &FsPath) -> Result<Self, Failure> {
         require_versioned(context, path).await?;
-        let mut queries = vec![(path.clone(), KeyQuery::default())];
+        let all = KeyQuery {
+            attributes: AttributeFilter::None.and_symlinks(),
+            ..KeyQuery::default()
+        };
+        let mut queries = vec![(path.clone(), all.clone())];
         match context
             .client
             .at(Ino::ROOT)
-            .find_version(path, None, AttributeFilter::None)
+            .find_version(path, None, all.attributes.clone())
             .await
         {
             Ok(_) => queries.extend(path.parent_and_name().map(|(above, name)| {
@@ -190,7 +194,7 @@ impl<'a> Listing<'a> {
                     KeyQuery {
                         prefix: name.to_owned(),
                         is_recursive: false,
-                        ..KeyQuery::default()
+                        ..all
                     },
                 )
             })),

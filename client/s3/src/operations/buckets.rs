@@ -4,7 +4,8 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use futures_util::TryStreamExt as _;
-use gabion_client::{AttributeChange, AttributeFilter, DirOptions, KeyQuery, Metadata};
+use gabion_client::versions::Governance;
+use gabion_client::{AttributeChange, AttributeFilter, DirOptions, Error, KeyQuery, Metadata, objects};
 use gabion_protocol::access::s3::{CREATED, POLICY};
 use gabion_protocol::permissions::{NewEntry, NewMode};
 use gabion_protocol::process::wall_ms;
@@ -180,6 +181,36 @@ pub(crate) async fn list(request: &Verified) -> S3Result<HttpResponse> {
     Ok(response::xml(&result, HeaderMap::new()))
 }
 
+/// Deletes the old versions of symlinks, which S3's clients cannot see, unless the bucket holds anything else.
+async fn delete_old_symlinks(bucket: &Bucket) -> Result<(), Error> {
+    let (mut old, mut after) = (Vec::new(), None);
+    loop {
+        let query = KeyQuery {
+            after,
+            attributes: AttributeFilter::None.and_symlinks(),
+            ..KeyQuery::default()
+        };
+        let page = bucket.client.list_versions(&bucket.path, query).await?;
+        for listed in page.versions {
+            let symlink = listed.metadata.filter(|found| found.entry.target().is_some());
+            match symlink.and_then(|found| found.version_info()) {
+                Some(version) if version.is_old => old.push((listed.key, version.id())),
+                Some(_) | None => return Ok(()),
+            }
+        }
+        after = page.next;
+        if after.is_none() {
+            break;
+        }
+    }
+    // The oldest go first, so that none becomes current again.
+    for (key, id) in old.into_iter().rev() {
+        let (path, options) = (objects::path_of(&bucket.path, &key)?, bucket.change(None, Vec::new()));
+        bucket.names().delete_version(&path, id, Governance::Respect, options).await?;
+    }
+    Ok(())
+}
+
 /// Deletes a bucket with its unfinished uploads. Fails with `BucketNotEmpty` if it holds more than empty directories,
 /// which S3's clients can neither see nor remove.
 pub(crate) async fn delete(request: &Verified) -> S3Result<HttpResponse> {
@@ -198,6 +229,7 @@ pub(crate) async fn delete(request: &Verified) -> S3Result<HttpResponse> {
                 bucket.name
             ));
         }
+        store::optional(Box::pin(delete_old_symlinks(bucket)).await).map_err(from_cluster)?;
     }
     let removed = empty_directories::remove(bucket, &bucket.path, stored.directory(), WithSettings::Remove).await;
     if let Some(why) = removed.map_err(from_cluster)? {

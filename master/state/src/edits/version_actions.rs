@@ -58,7 +58,7 @@ pub(crate) fn run(tx: &mut Tx<'_>, path: &FsPath, action: VersionAction) -> Resu
         VersionAction::AddMarker | VersionAction::AddMarkerWithoutTrash => {
             let slot = slot.ok_or(VersionRefusal::NotVersioned)?;
             add_marker(tx, &slot, action == VersionAction::AddMarker)?;
-            let marker = require(tx, path, None)?;
+            let marker = slot.newest_old(tx.rows())?.ok_or(VersionRefusal::NoSuchVersion)?;
             match tx.command.edit.original {
                 Some(_) => names::answer(tx, path, marker.ino),
                 None => describe(tx, &marker),

@@ -1,5 +1,6 @@
 //! Finds the versioned directory above a path, and the versions at that path. No path here contains a symlink.
 
+use gabion_protocol::hello::LEVEL_MAX;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::{
     SHORT_NAME_BYTES_MAX, VERSION_SEPARATOR, VERSIONS_DIRECTORY, VersionId, Versioning, archived_path, version_position,
@@ -24,6 +25,8 @@ pub struct Slot {
     pub(crate) settings: Versioning,
     /// Whether the archive can hold the versions of long names. It cannot in old logs.
     allows_long_names: bool,
+    /// Whether the cluster has feature level 6, from which symlinks have versions.
+    is_upgraded: bool,
 }
 
 /// A version, and the file that holds it.
@@ -31,6 +34,8 @@ pub struct Slot {
 pub(crate) struct Found {
     pub(crate) ino: Ino,
     pub(crate) version: Version,
+    /// Whether it is a symlink, or the delete marker of one. S3 sees neither.
+    pub(crate) is_symlink: bool,
 }
 
 impl Slot {
@@ -54,6 +59,7 @@ impl Slot {
                     root_bytes,
                     settings,
                     allows_long_names: !predates(rows, Added::OrdinaryVersions)?,
+                    is_upgraded: lookup::level(rows)? >= LEVEL_MAX,
                 }));
             }
             let Some(name) = names.next() else { break };
@@ -128,6 +134,25 @@ impl Slot {
         !(self.settings.is_suspended && version.is_null())
     }
 
+    /// Returns whether a symlink at this path becomes a version.
+    pub(crate) fn takes_symlinks(&self) -> bool {
+        self.is_upgraded && !self.settings.is_suspended && self.archive_path(0).is_ok()
+    }
+
+    /// Returns the version that `inode` is at this path. A symlink that predates versioning has the number 1, because S3 owns the null
+    /// version. It has none if that number would put it before the old versions of the path.
+    pub(crate) fn version_of(&self, rows: &dyn Rows, inode: &Inode) -> Result<Option<Version>, RowsError> {
+        if inode.versions.is_some() || !inode.is_symlink() {
+            return Ok(inode.version());
+        }
+        let is_first = self.takes_symlinks() && self.newest_old(rows)?.is_none();
+        Ok(is_first.then(|| Version {
+            number: 1,
+            created_ms: inode.modified_ms,
+            ..Version::default()
+        }))
+    }
+
     /// Returns the path at which the version `number` is stored once it is old.
     pub(crate) fn archive_path(&self, number: u64) -> Result<FsPath, VersionRefusal> {
         let (root, position) = (&self.path.as_str()[..self.root_bytes], self.position(number));
@@ -165,7 +190,7 @@ impl Slot {
         };
         let prefix = DentryKey::new(directory, &format!("{name}{VERSION_SEPARATOR}")).encode();
         let first = key::scan_prefix::<DentryKey>(rows, &prefix, 1)?.pop();
-        read(rows, first.map(|(_, dentry)| dentry.ino))
+        read(rows, first.map(|(_, dentry)| dentry.ino), None)
     }
 
     /// Returns the number of the null version if that is in the archive. Otherwise the result belongs to no old null version.
@@ -175,26 +200,33 @@ impl Slot {
 
     /// Returns the version `number` if it is in the archive.
     pub(crate) fn old(&self, rows: &dyn Rows, number: u64) -> Result<Option<Found>, RowsError> {
-        read(rows, self.in_archive(rows, &self.position(number))?)
+        read(rows, self.in_archive(rows, &self.position(number))?, None)
     }
 }
 
-/// Returns the version that `ino` holds, if it is a regular file.
-fn read(rows: &dyn Rows, ino: Option<Ino>) -> Result<Option<Found>, RowsError> {
+/// Returns the version that `ino` holds, if any. `slot` is its path if it is current and versioned.
+fn read(rows: &dyn Rows, ino: Option<Ino>, slot: Option<&Slot>) -> Result<Option<Found>, RowsError> {
     let Some(ino) = ino else { return Ok(None) };
     let inode: Inode = key::require(rows, &InodeKey(ino))?;
-    Ok(inode.version().map(|version| Found { ino, version }))
+    let version = slot.map_or_else(|| Ok(inode.version()), |slot| slot.version_of(rows, &inode))?;
+    Ok(version.map(|version| Found {
+        ino,
+        version,
+        is_symlink: inode.is_symlink(),
+    }))
 }
 
 /// Returns the regular file at `path`.
 pub(crate) fn current(rows: &dyn Rows, path: &FsPath) -> Result<Option<Found>, RowsError> {
-    read(rows, lookup::descend(rows, Ino::ROOT, path.names(), None)?)
+    let found = read(rows, lookup::descend(rows, Ino::ROOT, path.names(), None)?, None)?;
+    Ok(found.filter(|found| !found.is_symlink))
 }
 
 /// Returns the version `id` at `path`, or the newest one. Outside versioned directories, each file is a null version.
 pub(crate) fn find(rows: &dyn Rows, path: &FsPath, id: Option<VersionId>) -> Result<Option<Found>, RowsError> {
     let slot = Slot::of(rows, path)?;
-    let newest = match (current(rows, path)?, &slot) {
+    let live = lookup::descend(rows, Ino::ROOT, path.names(), None)?;
+    let newest = match (read(rows, live, slot.as_ref())?, &slot) {
         (_, Some(slot)) if slot.is_in_archive() => None,
         (None, Some(slot)) => slot.newest_old(rows)?,
         (current, _) => current,

@@ -13,13 +13,13 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{LIST_PAGE_MAX, NAME_BYTES_MAX};
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{
-    KeyPage, KeyQuery, ListedKey, SHORT_NAME_BYTES_MAX, VERSION_SEPARATOR, VERSIONS_DIRECTORY,
+    Computed, KeyPage, KeyQuery, ListedKey, SHORT_NAME_BYTES_MAX, VERSION_SEPARATOR, VERSIONS_DIRECTORY,
 };
 use gabion_protocol::path::{FsPath, check_name};
 
 use super::{Place, ReadError, metadata, page_limit, resolve};
 use crate::history;
-use crate::store::key::{self, AttributesKey, Body, Dentry, DentryKey, Key as _, Revision, TotalKey};
+use crate::store::key::{self, AttributesKey, Dentry, DentryKey, Key as _, Revision, TotalKey};
 use crate::store::reply::Refusal;
 use crate::store::rows::{Rows, RowsError};
 
@@ -372,9 +372,10 @@ impl Walk<'_> {
         ControlFlow::Continue(())
     }
 
-    /// Returns a file or directory as the key `key`; `None` for a symlink or a special file.
+    /// Returns a file or directory as the key `key`; `None` for a special file, and for a symlink unless the query asks for those.
     fn object(&self, place: Place, key: &str) -> Result<Option<ListedKey>, RowsError> {
-        if matches!(place.inode.body, Body::Link { .. }) || place.inode.posix.special.is_some() {
+        let is_hidden = place.inode.is_symlink() && !self.query.attributes.wants(Computed::Symlinks);
+        if is_hidden || place.inode.posix.special.is_some() {
             return Ok(None);
         }
         let (rows, name) = (self.tree.rows, last_name(key));

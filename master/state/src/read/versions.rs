@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::messages::master::{
-    AttributeFilter, KeyPage, KeyQuery, ListedKey, ListedVersion, Metadata, VersionId, VersionPage,
+    AttributeFilter, Computed, KeyPage, KeyQuery, ListedKey, ListedVersion, Metadata, VersionId, VersionPage, VersionState,
     split_version_position, version_position,
 };
 use gabion_protocol::path::FsPath;
@@ -15,7 +15,8 @@ use gabion_protocol::path::FsPath;
 use super::key_listing::{self, Budget};
 use super::{ReadError, metadata, page_limit};
 use crate::access::past;
-use crate::history::slot::{self, Slot};
+use crate::history::lookup;
+use crate::history::slot::{self, Found, Slot};
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::store::reply::{Refusal, VersionRefusal};
 use crate::store::rows::{Rows, RowsError};
@@ -31,13 +32,42 @@ pub fn find(
     filter: &AttributeFilter,
 ) -> Result<(FsPath, Metadata), ReadError> {
     let mut path = symlinks::walk(rows, path, FinalSymlink::Keep)?.path;
-    let found = slot::find(rows, &path, id)?.ok_or(VersionRefusal::NoSuchVersion)?;
+    let found = slot::find(rows, &path, id)?.filter(|found| is_shown(found, filter));
+    let found = found.ok_or(VersionRefusal::NoSuchVersion)?;
     if let Some(slot) = Slot::of(rows, &path)?.filter(|_| found.version.is_old) {
         past::require_old_versions(rows, &slot)?;
         path = slot.path_of(&found.version)?;
     }
     let described = metadata::stat(rows, gabion_protocol::Ino::ROOT, &path, &filter.clone().and_versions())?;
-    Ok((path, described))
+    Ok((path, numbered(rows, described, &found)?))
+}
+
+fn is_shown(found: &Found, filter: &AttributeFilter) -> bool {
+    !found.is_symlink || filter.wants(Computed::Symlinks)
+}
+
+/// Adds the version of `found` to its metadata if it is a symlink, which may have none stored.
+fn numbered(rows: &dyn Rows, mut described: Metadata, found: &Found) -> Result<Metadata, RowsError> {
+    if found.is_symlink {
+        let info = found.version.info(lookup::now(rows)?);
+        described.versions = Some(Box::new(VersionState::File(info)));
+    }
+    Ok(described)
+}
+
+/// Gives the `listed` key of `directory` its version if it is a symlink without a stored one. Returns `None` if it is not a version.
+fn as_version(rows: &dyn Rows, directory: &FsPath, mut listed: ListedKey) -> Result<Option<ListedKey>, RowsError> {
+    let lacks_version = |found: &mut Metadata| found.entry.target().is_some() && found.versions.is_none();
+    let Some(symlink) = listed.metadata.take_if(lacks_version) else {
+        return Ok(Some(listed));
+    };
+    let path = FsPath::parse(&format!("{}/{}", directory.as_str().trim_end_matches('/'), listed.key));
+    let found = path.map_or(Ok(None), |path| slot::find(rows, &path, None))?;
+    let Some(found) = found.filter(|found| !found.version.is_old) else {
+        return Ok(None);
+    };
+    listed.metadata = Some(numbered(rows, symlink, &found)?);
+    Ok(Some(listed))
 }
 
 /// Returns a page of the versions below the directory at `path`. It may be short or empty although more follow.
@@ -89,13 +119,11 @@ pub fn list(rows: &dyn Rows, path: &FsPath, query: &KeyQuery, budget: Budget) ->
         .min();
     let resumed = resume(rows, path, query)?;
     let mut merged = BTreeMap::new();
-    for ListedKey { key, metadata } in old
-        .keys
-        .into_iter()
-        .map(without_number)
-        .chain(current.keys)
-        .chain(resumed.current)
-    {
+    let old_keys = old.keys.into_iter().map(without_number);
+    for listed in old_keys.chain(current.keys).chain(resumed.current) {
+        let Some(ListedKey { key, metadata }) = as_version(rows, path, listed)? else {
+            continue;
+        };
         let version = ListedVersion {
             key,
             metadata,
@@ -145,7 +173,7 @@ fn resume<'a>(rows: &dyn Rows, directory: &FsPath, query: &'a KeyQuery) -> Resul
     {
         if newest.version.number >= after {
             resumed.passed_latest = Some(key);
-        } else if !newest.version.is_old {
+        } else if !newest.version.is_old && is_shown(&newest, &query.attributes) {
             let metadata = Some(metadata::of_inode(rows, newest.ino, false, &query.attributes)?);
             resumed.current = Some(ListedKey {
                 key: key.to_owned(),

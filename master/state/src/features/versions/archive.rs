@@ -47,9 +47,8 @@ pub(super) fn can_copy(tx: &Tx<'_>, inode: &Inode, count: usize) -> bool {
     } else {
         COPY_EXTENTS_MAX
     };
-    inode
-        .file()
-        .is_some_and(|file| file.extents.saturating_mul(count as u64) <= limit as u64)
+    let extents = inode.file().map_or(0, |file| file.extents);
+    extents.saturating_mul(count as u64) <= limit as u64
 }
 
 /// Stores a copy of the file `ino` as an old `version` of each of `slots`. The copies share the file's chunks.

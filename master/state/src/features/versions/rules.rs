@@ -1,7 +1,7 @@
 //! Keeps versions. The core calls these functions through its hooks when a file gets a name, loses one, or is written to.
 //!
 //! A file with hard links is the current version at each of its versioned paths, under one number. Each path has its own old
-//! versions.
+//! versions. The same rules apply to symlinks.
 
 use std::slice;
 
@@ -9,7 +9,7 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::DRAFT_MS;
 use gabion_protocol::path::FsPath;
 
-use super::succession::{add_marker, cover, next_file};
+use super::succession::{cover, next, next_file, record_removal};
 use super::{archive, drafts, folders, is_ordinary, object_metadata, trees};
 use crate::history::slot::Slot;
 use crate::history::version_index;
@@ -60,16 +60,24 @@ pub(crate) fn arrive(
             tx.put_changed(file, &mut inode);
         }
     }
-    match inode.version() {
-        Some(_) => enter(tx, vec![slot], ino, inode),
-        // A symlink or a special file may have replaced a regular one.
-        None => cover(tx, &slot),
-    }
+    enter(tx, vec![slot], ino, inode)
 }
 
-/// Makes the regular file `inode` the newest version at `slots`. It needs a new number for that, so the versioned paths that it
+/// Makes `inode` the newest version at `slots`. It needs a new number for that, so the versioned paths that it
 /// has already keep its present version.
 fn enter(tx: &mut Tx<'_>, mut slots: Vec<Slot>, ino: Ino, inode: &mut Inode) -> Result<(), ApplyError> {
+    let is_version = inode.version().is_some() || inode.is_symlink() && slots.iter().all(Slot::takes_symlinks);
+    if !is_version || inode.is_symlink() {
+        for slot in &slots {
+            // S3 must see that a file is gone if anything else has replaced it.
+            if !is_version || slot.newest_old(tx.rows())?.is_some_and(|old| !old.is_symlink) {
+                cover(tx, slot)?;
+            }
+        }
+    }
+    if !is_version {
+        return Ok(());
+    }
     let before = key::get(tx.base(), &InodeKey(ino))?;
     // A mount creates a file before it writes the content.
     let mut draft_until = (tx.command.edit.time.is_some() && before.is_none()).then(|| tx.now().plus(DRAFT_MS));
@@ -87,11 +95,20 @@ fn enter(tx: &mut Tx<'_>, mut slots: Vec<Slot>, ino: Ino, inode: &mut Inode) -> 
         }
         (draft_until, after, is_closed) = (version.draft_until, version.number, version.is_closed);
     }
-    inode.set_version(Version {
-        draft_until,
-        is_closed,
-        ..next_file(tx, &slots, after)?
-    });
+    // A symlink has no writer. It gets no retention, because S3 could not show what blocks the deletion of a bucket.
+    let version = match inode.is_symlink() {
+        true => Version {
+            draft_until,
+            ..next(tx, &slots, after)?
+        }
+        .closed(tx.now()),
+        false => Version {
+            draft_until,
+            is_closed,
+            ..next_file(tx, &slots, after)?
+        },
+    };
+    inode.set_version(version);
     Ok(())
 }
 
@@ -137,7 +154,9 @@ pub(crate) fn depart(
 
 /// Does what [`depart`] does for a single inode, which has lost the paths `slots`.
 fn leave(tx: &mut Tx<'_>, slots: &[Slot], ino: Ino, inode: &mut Inode, why: Departure<'_>) -> Result<bool, ApplyError> {
-    let Some(version) = inode.version() else {
+    let versions = slots.iter().map(|slot| slot.version_of(tx.rows(), inode));
+    let versions = versions.collect::<Result<Option<Vec<_>>, _>>()?;
+    let Some(version) = versions.and_then(|mut versions| versions.pop()) else {
         return Ok(false);
     };
     let (predates_versioning, other) = (inode.versions.is_none(), Slot::of_names(tx.rows(), inode.names())?);
@@ -169,7 +188,7 @@ fn leave(tx: &mut Tx<'_>, slots: &[Slot], ino: Ino, inode: &mut Inode, why: Depa
             (false, _) => {}
         }
         if why != Departure::Replaced {
-            add_marker(tx, slot)?;
+            record_removal(tx, slot, inode.is_symlink())?;
         }
     }
     Ok(is_archived)
@@ -187,7 +206,7 @@ pub(crate) fn govern_removal(tx: &Tx<'_>, path: &FsPath, ino: Ino) -> Result<boo
     let Some(slot) = Slot::of(tx.rows(), path)? else {
         return Ok(false);
     };
-    let Some(version) = inode.version() else {
+    let Some(version) = slot.version_of(tx.rows(), &inode)? else {
         return Ok(!slot.settings.is_suspended && is_tree(tx, ino, &inode)?);
     };
     let others = Slot::all_of(tx.rows(), inode.names())?;

@@ -1,9 +1,9 @@
 //! Creates the version that follows the newest one at a path.
 
 use super::{archive, retention};
-use crate::history::slot::Slot;
+use crate::history::slot::{self, Found, Slot};
 use crate::history::version_index;
-use crate::store::key::{Body, Content, Inode, Version};
+use crate::store::key::{Body, Content, Inode, InodeKey, Version};
 use crate::store::tx::{ApplyError, Tx};
 
 /// The low bits of a version's number, which come from the revision.
@@ -13,7 +13,7 @@ const NUMBER_MS_MAX: i64 = 1 << 43;
 
 /// Returns a version that is newer than the old ones of all `slots`, and than the number `after`. While versioning is suspended for
 /// all of them, it is the null version, and replaces the previous ones.
-fn next(tx: &mut Tx<'_>, slots: &[Slot], after: u64) -> Result<Version, ApplyError> {
+pub(super) fn next(tx: &mut Tx<'_>, slots: &[Slot], after: u64) -> Result<Version, ApplyError> {
     let (mut newest, mut null_number) = (after, 0);
     let is_suspended = slots.iter().all(|slot| slot.settings.is_suspended);
     let is_null = tx
@@ -64,25 +64,44 @@ pub(super) fn next_file(tx: &mut Tx<'_>, slots: &[Slot], after: u64) -> Result<V
     Ok(version)
 }
 
-/// Adds a delete marker to a slot without a current version.
+/// Adds a delete marker to a slot without a current file. A symlink there stays the newest version.
 pub(crate) fn add_marker(tx: &mut Tx<'_>, slot: &Slot) -> Result<(), ApplyError> {
+    let symlink = slot::find(tx.rows(), &slot.path, None)?.filter(|found| found.is_symlink && !found.version.is_old);
+    let marker = record_removal(tx, slot, false)?;
+    if let Some(Found { ino, version, .. }) = symlink {
+        let mut inode = tx.require(&InodeKey(ino))?;
+        inode.set_version(Version {
+            number: version.number.max(marker.number) + 1,
+            ..version
+        });
+        tx.put_changed(ino, &mut inode);
+    }
+    Ok(())
+}
+
+/// Adds the delete marker of a file or a symlink. That of a symlink is a symlink too, so that S3 does not list it.
+pub(super) fn record_removal(tx: &mut Tx<'_>, slot: &Slot, of_symlink: bool) -> Result<Version, ApplyError> {
     let version = Version {
         is_marker: true,
         ..next(tx, std::slice::from_ref(slot), 0)?
     };
     let settings = tx.world.cluster.settings;
-    let content = Content::empty(settings.replicas, settings.chunk_bytes);
+    let body = match of_symlink {
+        true => Body::Link { target: ".".to_owned() },
+        false => Body::File(Content::empty(settings.replicas, settings.chunk_bytes)),
+    };
     let (ino, inode) = (
         tx.next_ino()?,
-        Inode::new(Body::File(content), 0o444, version.created_ms, tx.moment()),
+        Inode::new(body, 0o444, version.created_ms, tx.moment()),
     );
-    archive::insert(tx, slot, ino, inode, version)
+    archive::insert(tx, slot, ino, inode, version)?;
+    Ok(version)
 }
 
-/// Adds a delete marker if an old file would otherwise be the newest version.
+/// Adds a delete marker if an old file or symlink would otherwise be the newest version.
 pub(super) fn cover(tx: &mut Tx<'_>, slot: &Slot) -> Result<(), ApplyError> {
     match slot.newest_old(tx.rows())? {
-        Some(newest) if !newest.version.is_marker => add_marker(tx, slot),
+        Some(newest) if !newest.version.is_marker => record_removal(tx, slot, newest.is_symlink).map(drop),
         Some(_) | None => Ok(()),
     }
 }

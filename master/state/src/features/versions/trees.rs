@@ -11,7 +11,7 @@ use crate::store::reply::VersionRefusal;
 use crate::store::rows::RowsError;
 use crate::store::tx::{ApplyError, Tx};
 
-/// The regular files of a tree, each with its paths from the top.
+/// The regular files and the symlinks of a tree, each with its paths from the top.
 pub(super) type Files = BTreeMap<Ino, Vec<String>>;
 
 /// What a command may still move. A file counts once for each of its names, because each of them may need a copy.
@@ -58,7 +58,7 @@ impl Budget {
                 let all = DentryKey::prefix(ino);
                 let entries = key::scan_prefix::<DentryKey>(tx.rows(), &all, VERSIONED_MOVE_ENTRIES_MAX)?.into_iter();
                 pending.extend(entries.map(|(row, dentry)| (dentry.ino, format!("{path}/{}", row.name))));
-            } else if inode.version().is_some() {
+            } else if inode.version().is_some() || inode.is_symlink() && tx.is_upgraded() {
                 files.insert(ino, vec![path]);
             }
         }

@@ -305,6 +305,12 @@ impl Inode {
         matches!(self.body, Body::Directory)
     }
 
+    /// Returns whether the inode is a symlink.
+    #[must_use]
+    pub fn is_symlink(&self) -> bool {
+        matches!(self.body, Body::Link { .. })
+    }
+
     /// Returns the content of a file; `None` if the inode is something else.
     #[must_use]
     pub fn file(&self) -> Option<Content> {
@@ -314,7 +320,8 @@ impl Inode {
         }
     }
 
-    /// Returns the version that a regular file holds. Unless one is stored, that is the null version with the number 0.
+    /// Returns the version that a regular file holds. Unless one is stored, that is the null version with the number 0. A
+    /// symlink has a version only if one is stored.
     #[must_use]
     pub fn version(&self) -> Option<Version> {
         if let Some(version) = self.stored_version().filter(|_| !self.is_directory()) {
