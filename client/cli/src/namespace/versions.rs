@@ -9,9 +9,11 @@ use gabion_client::versions::{
     Versioning,
 };
 use gabion_client::{AttributeFilter, ChangeOptions, ErrorCode, FsPath, Ino, KeyQuery};
+use gabion_protocol::config::Span;
+use gabion_protocol::messages::master::Computed;
 use serde::Serialize;
 
-use crate::args::history::versions::{Chosen, Enable, List, Remove, Status, Versions};
+use crate::args::history::versions::{Chosen, Enable, Expire, List, Remove, Status, Versions};
 use crate::context::{Context, is_absent};
 use crate::each::finish;
 use crate::print::{Named, print_text};
@@ -27,6 +29,7 @@ pub(crate) async fn run(context: &Context, command: Versions) -> Result<(), Fail
         Versions::List(arguments) => list(context, arguments).await,
         Versions::Restore(arguments) => Box::pin(super::version_restore::run(context, arguments)).await,
         Versions::Rm(arguments) => Box::pin(remove(context, arguments)).await,
+        Versions::Expire(arguments) => expire(context, arguments).await,
         Versions::Retain(arguments) => {
             let retention = arguments.mode.zip(arguments.until).filter(|_| !arguments.clear);
             let change = VersionChange::Retention {
@@ -50,6 +53,16 @@ async fn enable(context: &Context, enable: Enable) -> Result<(), Failure> {
             .push(VersionChange::ObjectLock(default).into());
     }
     update(context, &enable.path, options).await
+}
+
+async fn expire(context: &Context, expire: Expire) -> Result<(), Failure> {
+    let (path, _) = context.client.resolve(&expire.path).await?;
+    if let Some((top, _)) = versioned_directory(context, &path).await?.filter(|(top, _)| *top != path) {
+        let message = format!("an expiry applies to the whole versioned directory, which is {top}");
+        return Err(Failure::code(ErrorCode::InvalidArgument, message, "name that directory"));
+    }
+    let after_ms = expire.after.filter(|_| !expire.never).map(Span::millis);
+    update(context, &path, VersionChange::Expiry(after_ms).into()).await
 }
 
 async fn update(context: &Context, path: &FsPath, options: ChangeOptions) -> Result<(), Failure> {
@@ -129,12 +142,19 @@ struct StatusRecord {
     object_lock: bool,
     default_mode: Option<RetentionMode>,
     default_days: Option<u64>,
+    expire_after_ms: Option<u64>,
 }
 
 async fn status(context: &Context, status: Status) -> Result<(), Failure> {
     let (path, _) = context.client.resolve(&status.path).await?;
     let (directory, settings) = versioned_directory(context, &path).await?.unzip();
     let default = settings.and_then(|settings| settings.default_retention);
+    let mut expire_after_ms = None;
+    if let Some(directory) = &directory {
+        let filter = AttributeFilter::None.and(Computed::Settings);
+        let found = context.client.at(Ino::ROOT).stat(directory, filter).await?;
+        expire_after_ms = found.settings.and_then(|own| own.version_expiry_ms);
+    }
     let record = StatusRecord {
         directory: directory.map(String::from),
         versioning: settings.map_or(
@@ -144,9 +164,10 @@ async fn status(context: &Context, status: Status) -> Result<(), Failure> {
         object_lock: settings.is_some_and(|settings| settings.has_object_lock),
         default_mode: default.map(|default| default.mode),
         default_days: default.map(|default| default.period.days()),
+        expire_after_ms,
     };
     let shown = format!(
-        "directory          {}\nversioning         {}\nobject lock        {}\ndefault retention  {}\n",
+        "directory          {}\nversioning         {}\nobject lock        {}\ndefault retention  {}\nexpire after       {}\n",
         or_dash(record.directory.as_deref().map(text::printable)),
         record.versioning,
         if record.object_lock { "enabled" } else { "off" },
@@ -155,6 +176,7 @@ async fn status(context: &Context, status: Status) -> Result<(), Failure> {
             text::count(default.period.days(), "day"),
             default.mode
         ))),
+        or_dash(expire_after_ms.map(|ms| Span::from_millis(ms).to_string())),
     );
     print_text(status.printing.output, &record, &shown)
 }

@@ -11,6 +11,7 @@
 //! | `builds` | passes the chunks that chunkservers have built to `compaction` and `encoder` |
 //! | `reclaim` | deletes removed data early while chunkservers are short of space |
 //! | `snapshots` | runs the snapshot schedules, and prunes history |
+//! | `versions` | deletes the old versions that have expired |
 //! | `health` | checks the cluster's health once a second, and logs the changes |
 //! | `addresses` | records the new addresses of masters that have moved |
 //! | `space` | watches the free space on the masters' disks |
@@ -31,6 +32,7 @@ pub(super) mod runner;
 mod snapshots;
 pub(super) mod space;
 mod ticks;
+mod versions;
 pub(super) mod worker;
 
 use std::sync::Arc;
@@ -78,6 +80,7 @@ fn of_leader(master: &Arc<Master>, term: u64) -> Vec<BoxFuture<'static, ()>> {
         run(master, reclaim::Reclaimer { term }),
         run(master, snapshots::Scheduler),
         run(master, snapshots::Pruner::default()),
+        run(master, versions::VersionExpirer::default()),
         run(master, addresses::AddressRecorder::default()),
         run(master, health::clocks::ClockProbes),
         run(master, keys::uses::KeyUseLog),

@@ -251,6 +251,13 @@ pub enum Command {
         /// The names of the groups.
         groups: Vec<String>,
     },
+    /// Deletes old versions that have expired. Answer: `Done`.
+    ExpireVersions {
+        /// Their inodes, the oldest of each path first.
+        versions: Vec<Ino>,
+        /// The leader's wall clock, in milliseconds since 1970.
+        wall_ms: i64,
+    },
 }
 
 /// The command that initialises a cluster.
@@ -330,6 +337,7 @@ impl Command {
             Self::Subscribe(_) => "cannot grant leases".to_owned(),
             Self::Unsubscribe(_) => "cannot end leases".to_owned(),
             Self::Schedule { step, .. } => step.cannot(),
+            Self::ExpireVersions { .. } => "cannot delete expired versions".to_owned(),
             Self::Prune(_) => "cannot delete the history of removed snapshots".to_owned(),
             Self::SetStoragePolicy { .. } => "cannot change the storage policy".to_owned(),
             Self::MarkHash => "cannot request a state hash".to_owned(),

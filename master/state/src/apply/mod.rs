@@ -21,6 +21,7 @@ use crate::access::keys::Standing;
 use crate::cluster::{events, roots, sessions, settings};
 use crate::edits::{self, mutations};
 use crate::features::replication::{balance, conditions, inventory, repair, servers};
+use crate::features::versions::expiry;
 use crate::features::wiring::load_context;
 use crate::features::write_back::footprint::Observed;
 use crate::features::write_back::{conflicts, delegations};
@@ -115,6 +116,7 @@ pub fn apply(batch: &mut Batch<'_>, at: LogAt, command: &Command) -> Result<Repl
         Command::SetStoragePolicy { directory, policy } => {
             policies::set(tx, *directory, policy.as_ref()).map(|()| Outcome::Done)
         }
+        Command::ExpireVersions { versions, wall_ms } => expiry::apply(tx, versions, *wall_ms),
         Command::Prune(step) => prune::apply(tx, step),
         Command::MarkHash => Ok(Outcome::Marked { index: at.index }),
         Command::SetLevel { level } => level::set(tx, *level),

@@ -3,7 +3,7 @@
 use gabion_protocol::hello::LEVEL_MAX;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::{
-    SHORT_NAME_BYTES_MAX, VERSION_SEPARATOR, VERSIONS_DIRECTORY, VersionId, Versioning, archived_path, version_position,
+    SHORT_NAME_BYTES_MAX, VERSION_SEPARATOR, VERSIONS_DIRECTORY, VersionId, Versioning, archived_path, split_version_position, version_position,
 };
 use gabion_protocol::path::FsPath;
 
@@ -127,6 +127,14 @@ impl Slot {
     /// Returns whether the path is the archive, or leads into it.
     pub(crate) fn is_in_archive(&self) -> bool {
         self.key().split('/').next() == Some(VERSIONS_DIRECTORY)
+    }
+
+    /// Returns the slot whose old version is stored at this path, if that is in the archive.
+    pub(crate) fn before_archiving(&self) -> Option<Self> {
+        let (key, _) = split_version_position(self.key().strip_prefix(VERSIONS_DIRECTORY)?.strip_prefix('/')?)?;
+        let path = format!("{}/{}", &self.path.as_str()[..self.root_bytes], key.trim_end_matches('/'));
+        let path = FsPath::parse(&path).ok()?;
+        Some(Self { path, ..*self })
     }
 
     /// Returns whether `version` survives when a newer one is created here.

@@ -14,7 +14,7 @@ use crate::history::tracking;
 use crate::store::deadlines;
 use crate::store::key::{
     self, AttributesKey, Body, DentryKey, ErasurePolicyKey, ExtentKey, FragmentedKey, InodeKey, Key, ReadersKey,
-    ReclaimKey, ReclaimProgress, ReclaimProgressKey, ScheduleKey, StoragePolicyKey, TotalKey, VersionedTreeKey,
+    ReclaimKey, ReclaimProgress, ReclaimProgressKey, ScheduleKey, StoragePolicyKey, TotalKey, VersionExpiryKey, VersionedTreeKey,
     WriteLeaseKey,
 };
 use crate::store::rows::RowsError;
@@ -55,6 +55,7 @@ pub(crate) fn reclaim_due(tx: &mut Tx<'_>, swept: &mut StateTime, limit: usize) 
             tx.remove(&ErasurePolicyKey(row.ino))?;
             tx.remove(&StoragePolicyKey(row.ino))?;
             tx.remove(&VersionedTreeKey(row.ino))?;
+            tx.remove(&VersionExpiryKey(row.ino))?;
             tx.remove(&ScheduleKey(row.ino))?;
             left = left.saturating_sub(tracking::forget(tx, row.ino)?);
             tx.delete(&TotalKey(row.ino));

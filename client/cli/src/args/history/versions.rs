@@ -4,6 +4,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use gabion_client::terminal::time;
 use gabion_client::versions::{RetentionMode, VersionId};
 use gabion_protocol::FsPath;
+use gabion_protocol::config::Span;
 
 use crate::args::common::{Printing, PrintingSizes, remote_path};
 
@@ -22,6 +23,8 @@ pub(crate) enum Versions {
     Restore(Restore),
     /// Delete versions permanently
     Rm(Remove),
+    /// Set how long a versioned directory keeps its old versions
+    Expire(Expire),
     /// Protect a version from deletion until a date
     Retain(Retain),
     /// Place or lift a legal hold on a version
@@ -83,7 +86,7 @@ pub(crate) struct Status {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The newest version of each file comes first. A delete marker records that the file was removed. A
-draft was written in place within the last minute, and the next such write may not keep it.
+draft is still open for writing, and the next write may not keep it.
 
 Examples:
   # List the versions of one file, even if it has been removed
@@ -157,6 +160,27 @@ pub(crate) struct Remove {
     /// Override retentions in governance mode; this needs the `manage` right
     #[arg(long)]
     pub(crate) bypass_governance: bool,
+}
+
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("when").required(true))]
+#[command(after_help = "\
+You need the `manage` right. The masters then permanently delete each version that was replaced or
+removed at least that long ago, including the existing ones. Current files and locked versions stay.
+
+Examples:
+  # Keep old versions for 30 days
+  gabion versions expire /photos --after 30d")]
+pub(crate) struct Expire {
+    /// Versioned directory
+    #[arg(value_name = "PATH", value_parser = remote_path)]
+    pub(crate) path: FsPath,
+    /// Time for which an old version is kept, such as 12h or 30d
+    #[arg(long, value_name = "DURATION", group = "when")]
+    pub(crate) after: Option<Span>,
+    /// Keep old versions until they are deleted
+    #[arg(long, group = "when")]
+    pub(crate) never: bool,
 }
 
 #[derive(Debug, Args)]

@@ -14,19 +14,21 @@
 //! | `large_restores` | taking a directory out of the trash in several commands |
 //! | `successors` | handing the attributes and the settings of a directory to the one that takes its entries |
 //! | `drafts` | when a file that is still being written needs no old version |
+//! | [`expiry`] | deleting old versions by their age |
 //! | `object_metadata` | the attributes whose change counts as a write, and the one that a write removes |
 //! | `settings`, `retention` | the settings of a directory; the lock of a version |
 //! | `directories` | the permissions of removed directories |
 //! | `folders` | the lock of an S3 key that ends in a slash |
 //! | `transfer` | the state that clients see and mirrors copy |
 //!
-//! Invariants: a path has a file exactly if its newest version is no delete marker; only an explicit deletion destroys a
+//! Invariants: a path has a file exactly if its newest version is no delete marker; only an explicit deletion or an expiry destroys a
 //! permanent version, except that a new null version replaces the previous one.
 
 pub(crate) mod archive;
 pub(crate) mod attribute_rules;
 pub(crate) mod directories;
 pub(crate) mod drafts;
+pub mod expiry;
 pub(crate) mod folders;
 pub(crate) mod imports;
 pub(crate) mod large_moves;
