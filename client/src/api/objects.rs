@@ -26,7 +26,7 @@ pub const HEADER_PREFIX: &str = "s3.header.";
 /// Begins the names of attributes that hold user metadata; the name follows, without `x-amz-meta-`.
 pub const USER_PREFIX: &str = "s3.meta.";
 /// The directory beside the buckets that holds their unfinished multipart uploads, as `BUCKET/ID`.
-pub const UPLOADS: &str = ".uploads";
+pub const UPLOADS: &str = gabion_protocol::access::s3::UPLOADS_DIRECTORY;
 /// The attribute of such an upload's directory that holds the key of its object.
 pub const UPLOAD_KEY: &str = "s3.upload.key";
 

@@ -3,6 +3,8 @@
 
 /// The directory in the gateway's root that has a file for each access key.
 pub const KEYS_DIRECTORY: &str = ".keys";
+/// The directory in the gateway's root that holds the unfinished uploads.
+pub const UPLOADS_DIRECTORY: &str = ".uploads";
 /// The stamp on the gateway's root, which counts for everything that was granted before stamps existed.
 pub const FIRST_STAMP: &str = "s3-root";
 /// The attribute with the time at which a gateway created the bucket, in milliseconds since 1970.

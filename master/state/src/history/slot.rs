@@ -1,5 +1,7 @@
 //! Finds the versioned directory above a path, and the versions at that path. No path here contains a symlink.
 
+use gabion_protocol::access::hidden::STAMP_PREFIX;
+use gabion_protocol::access::s3::{FIRST_STAMP, KEYS_DIRECTORY, UPLOADS_DIRECTORY};
 use gabion_protocol::hello::LEVEL_MAX;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::{
@@ -9,7 +11,7 @@ use gabion_protocol::path::FsPath;
 
 use super::{lookup, version_index};
 use crate::migrate::levels::{Added, predates};
-use crate::store::key::{self, DentryKey, Inode, InodeKey, Key as _, Parent, Version};
+use crate::store::key::{self, AttributesKey, DentryKey, Inode, InodeKey, Key as _, Parent, Version};
 use crate::store::reply::{Refusal, VersionRefusal};
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::ApplyError;
@@ -27,6 +29,8 @@ pub struct Slot {
     allows_long_names: bool,
     /// Whether the cluster has feature level 6, from which symlinks have versions.
     is_upgraded: bool,
+    /// Whether the path belongs to an S3 gateway: to its access keys, or to its unfinished uploads.
+    pub(crate) is_gateway_file: bool,
 }
 
 /// A version, and the file that holds it.
@@ -52,14 +56,15 @@ impl Slot {
         let (mut root, mut root_bytes, mut names) = (Ino::ROOT, 0, path.names());
         while version_index::contains_versioned(rows, root)? {
             if let Some(settings) = key::require(rows, &InodeKey(root))?.versioning() {
-                let path = path.clone();
+                let is_upgraded = lookup::level(rows)? >= LEVEL_MAX;
                 return Ok(Some(Self {
-                    path,
+                    path: path.clone(),
                     root,
                     root_bytes,
                     settings,
                     allows_long_names: !predates(rows, Added::OrdinaryVersions)?,
-                    is_upgraded: lookup::level(rows)? >= LEVEL_MAX,
+                    is_upgraded,
+                    is_gateway_file: is_upgraded && belongs_to_gateway(rows, path)?,
                 }));
             }
             let Some(name) = names.next() else { break };
@@ -139,7 +144,12 @@ impl Slot {
 
     /// Returns whether `version` survives when a newer one is created here.
     pub(crate) fn keeps(&self, version: &Version) -> bool {
-        !(self.settings.is_suspended && version.is_null())
+        !(self.settings.is_suspended && version.is_null() || self.ignores(version))
+    }
+
+    /// Returns whether `version` leaves no trace here. A gateway's old files would pile up, and hold the secrets of withdrawn keys.
+    pub(crate) fn ignores(&self, version: &Version) -> bool {
+        self.is_gateway_file && version.retention.is_none() && !version.has_legal_hold
     }
 
     /// Returns whether a symlink at this path becomes a version.
@@ -210,6 +220,20 @@ impl Slot {
     pub(crate) fn old(&self, rows: &dyn Rows, number: u64) -> Result<Option<Found>, RowsError> {
         read(rows, self.in_archive(rows, &self.position(number))?, None)
     }
+}
+
+/// Returns whether `path` leads into one of the directories that an S3 gateway keeps in its root, which has a stamp.
+fn belongs_to_gateway(rows: &dyn Rows, path: &FsPath) -> Result<bool, RowsError> {
+    let is_reserved = |(_, name): &(usize, &str)| [KEYS_DIRECTORY, UPLOADS_DIRECTORY].contains(name);
+    for (depth, _) in path.names().enumerate().filter(is_reserved) {
+        if let Some(above) = lookup::descend(rows, Ino::ROOT, path.names().take(depth), None)?
+            && let Some(attributes) = key::get(rows, &AttributesKey(above))?
+            && attributes.extended.contains_key(&format!("{STAMP_PREFIX}{FIRST_STAMP}"))
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Returns the version that `ino` holds, if any. `slot` is its path if it is current and versioned.

@@ -74,7 +74,8 @@ pub(super) fn check_period(ms: u64) -> Result<(), VersionRefusal> {
 
 /// Returns the retention that a new version at `slots` gets. It satisfies the default of each, up to the cluster's limit.
 pub(super) fn by_default(tx: &Tx<'_>, slots: &[Slot]) -> Result<Option<(RetentionMode, Deadline)>, RowsError> {
-    let defaults = || slots.iter().filter_map(|slot| slot.settings.default_retention);
+    let own = slots.iter().filter(|slot| !slot.is_gateway_file);
+    let defaults = || own.clone().filter_map(|slot| slot.settings.default_retention);
     let mode = defaults()
         .map(|default| default.mode)
         .max_by_key(|mode| *mode == RetentionMode::Compliance);

@@ -175,7 +175,7 @@ fn leave(tx: &mut Tx<'_>, slots: &[Slot], ino: Ino, inode: &mut Inode, why: Depa
             Departure::Removed => drafts::is_published(tx, slot, &version, other.as_ref())?,
             Departure::Replaced => false,
         };
-        if is_passing {
+        if is_passing || slot.ignores(&version) {
             cover(tx, slot)?;
             continue;
         }
