@@ -11,7 +11,7 @@
 //! any client can finish it.
 
 use gabion_protocol::ids::Ino;
-use gabion_protocol::limits::{NAME_BYTES_MAX, VERSIONED_MOVE_ENTRIES_MAX as ENTRIES_MAX};
+use gabion_protocol::limits::{NAME_BYTES_MAX, VERSION_EXTENTS_MAX, VERSIONED_MOVE_ENTRIES_MAX as ENTRIES_MAX};
 use gabion_protocol::messages::master::AuditAction;
 use gabion_protocol::messages::master::mirrors::MIRRORS_MAX;
 use gabion_protocol::path::FsPath;
@@ -36,6 +36,10 @@ use crate::store::tx::{ApplyError, Tx, if_allowed};
 
 /// The most numbered names that are tried for an entry whose own name is taken.
 const NUMBERS_MAX: usize = 100;
+
+/// The most entries that return from a stand-in to their directory **[format]**. They need no versions, so each changes about as many
+/// rows as an extent of a version that is copied.
+const RETURNED_MAX: usize = VERSION_EXTENTS_MAX;
 
 /// The move of the directory `source`. Its paths have no symlinks.
 #[derive(Clone, Copy)]
@@ -96,10 +100,11 @@ fn is_as_private(tx: &Tx<'_>, directory: Ino, other: Ino) -> Result<bool, RowsEr
     Ok(mode & !other_mode & 0o777 == 0 && (owners == other_owners || other_mode & 0o555 == 0o555))
 }
 
-/// Returns the entries of `directory`, unless they are too many for one command.
+/// Returns the entries of `directory`, unless they are too many to hand to another directory in one command.
 fn few_entries(tx: &Tx<'_>, directory: Ino) -> Result<Option<Vec<(DentryKey, Dentry)>>, RowsError> {
-    let found = key::scan_prefix::<DentryKey>(tx.rows(), &DentryKey::prefix(directory), ENTRIES_MAX + 1)?;
-    Ok((found.len() <= ENTRIES_MAX).then_some(found))
+    let limit = if tx.is_upgraded() { RETURNED_MAX } else { ENTRIES_MAX };
+    let found = key::scan_prefix::<DentryKey>(tx.rows(), &DentryKey::prefix(directory), limit + 1)?;
+    Ok((found.len() <= limit).then_some(found))
 }
 
 impl Move<'_> {
