@@ -3,10 +3,15 @@
 //! The archive repeats each directory that has old versions below it. When the real directory is removed or renamed, this *twin*
 //! gets its mode, its owner and its attributes. They thus last exactly as long as the versions do, and mirrors copy them.
 
+use std::collections::BTreeMap;
+
+use gabion_protocol::hello::LEVEL_MAX;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{ATTRIBUTES_BYTES_MAX, BATCH_ROWS_MAX};
+use gabion_protocol::messages::{decode, encode};
 use gabion_protocol::path::FsPath;
 
+use crate::history::lookup;
 use crate::history::slot::Slot;
 use crate::migrate::levels::Added;
 use crate::namespace::entries;
@@ -18,6 +23,9 @@ use crate::store::tx::{ApplyError, Tx};
 /// is the time at which the last directory left. Each earlier one follows with its time, its mode, its owner and its group. Times are
 /// in milliseconds since 1970, and all numbers are decimal.
 const PERIODS: &str = "gabion.periods";
+/// The attribute of a twin with the extended attributes of the earlier directories, such as their ACLs **[format]**. It is a list of
+/// maps in postcard, in the order of [`PERIODS`].
+const EXTENDED: &str = "gabion.periods.extended";
 /// The most earlier directories that a twin tells apart.
 const EARLIER_MAX: usize = 16;
 /// The bit of a directory's mode that protects its entries from other users.
@@ -31,14 +39,16 @@ struct Earlier {
     mode: u32,
     owner: String,
     group: String,
+    extended: BTreeMap<String, Vec<u8>>,
 }
 
 impl Earlier {
     /// Extends these permissions back over an `older` period, and withdraws all access that this did not give.
     fn absorb(&mut self, older: &Self) {
         self.mode = ((self.mode ^ STICKY) & (older.mode ^ STICKY)) ^ STICKY;
-        if (&self.owner, &self.group) != (&older.owner, &older.group) {
+        if (&self.owner, &self.group, &self.extended) != (&older.owner, &older.group, &older.extended) {
             self.mode &= 0o700;
+            self.extended.clear();
             self.group.clear();
         }
         if self.owner != older.owner {
@@ -79,13 +89,21 @@ impl Remembered {
                         mode: mode.parse::<u32>().ok()? & 0o7777,
                         owner: (*owner).to_owned(),
                         group: (*group).to_owned(),
+                        extended: BTreeMap::new(),
                     })
                 });
-            Some((until.parse().ok()?, earlier.take(EARLIER_MAX).collect::<Option<_>>()?))
+            Some((until.parse().ok()?, earlier.take(EARLIER_MAX).collect::<Option<Vec<_>>>()?))
         });
-        let Some((until_ms, earlier)) = periods else {
+        let Some((until_ms, mut earlier)) = periods else {
             return Ok(None);
         };
+        if lookup::level(rows)? >= LEVEL_MAX
+            && let Some(bytes) = attributes.extended.remove(EXTENDED)
+        {
+            for (one, extended) in earlier.iter_mut().zip(decode::<Vec<_>>(&bytes).unwrap_or_default()) {
+                one.extended = extended;
+            }
+        }
         let mode = key::require(rows, &InodeKey(twin))?.mode;
         Ok(Some(Self {
             mode,
@@ -98,11 +116,12 @@ impl Remembered {
     /// Returns the mode and the attributes of the first directory that left the path at `at_ms` or later, or else of the last one.
     pub(crate) fn permissions_at(self, at_ms: i64) -> (u32, Attributes) {
         match self.earlier.into_iter().find(|earlier| earlier.until_ms >= at_ms) {
-            Some(Earlier { mode, owner, group, .. }) => (
+            Some(Earlier { mode, owner, group, extended, .. }) => (
                 mode,
                 Attributes {
                     owner,
                     group,
+                    extended,
                     ..Attributes::default()
                 },
             ),
@@ -139,14 +158,16 @@ fn stamp(tx: &mut Tx<'_>, directory: Ino, twin: Ino) -> Result<(), RowsError> {
     let mut attributes = tx.get(&AttributesKey(directory))?.unwrap_or_default().without_s3();
     let mut earlier = Vec::new();
     if let Some(old) = Remembered::of(tx.rows(), twin)? {
-        let Attributes { owner, group, .. } = old.attributes;
+        let Attributes { owner, group, extended, .. } = old.attributes;
+        let has_others = tx.is_upgraded() && extended != attributes.extended;
         earlier = old.earlier;
-        if (old.mode, &owner, &group) != (mode, &attributes.owner, &attributes.group) {
+        if has_others || (old.mode, &owner, &group) != (mode, &attributes.owner, &attributes.group) {
             earlier.push(Earlier {
                 until_ms: old.until_ms,
                 mode: old.mode,
                 owner,
                 group,
+                extended: if tx.is_upgraded() { extended } else { BTreeMap::new() },
             });
         }
     }
@@ -162,6 +183,12 @@ fn stamp(tx: &mut Tx<'_>, directory: Ino, twin: Ino) -> Result<(), RowsError> {
         attributes.extended.clear();
     }
     attributes.extended.insert(PERIODS.to_owned(), periods.into_bytes());
+    if earlier.iter().any(|one| !one.extended.is_empty()) {
+        let bytes = encode(&Vec::from_iter(earlier.iter().map(|one| &one.extended)));
+        if attributes.bytes() + EXTENDED.len() + bytes.len() <= ATTRIBUTES_BYTES_MAX {
+            attributes.extended.insert(EXTENDED.to_owned(), bytes);
+        }
+    }
     set(tx, twin, mode, attributes)
 }
 
