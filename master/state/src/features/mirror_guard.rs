@@ -72,6 +72,15 @@ pub(crate) fn has_read_only_part(rows: &dyn Rows, directory: Ino) -> Result<bool
     Ok(is_read_only(rows, directory)? || any_within(rows, trees, &[directory].into())?)
 }
 
+/// Refuses to put `directory` under versioning if a mirror writes to a directory below it, because its rounds would then fail.
+pub(crate) fn refuse_versions_above(tx: &Tx<'_>, directory: Ino) -> Result<(), ApplyError> {
+    let trees = Vec::from_iter(read_only_trees(tx.rows())?);
+    match tx.is_upgraded() && any_within(tx.rows(), trees, &[directory].into())? {
+        true => Err(MirrorRefusal::InVersioned.into()),
+        false => Ok(()),
+    }
+}
+
 /// Refuses to begin a write to or below the inode `ino` that [`check`] would refuse at its end.
 pub(crate) fn require_writable(rows: &dyn Rows, ino: Ino) -> Result<(), ApplyError> {
     match is_read_only(rows, ino)? {

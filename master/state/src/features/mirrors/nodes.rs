@@ -26,8 +26,8 @@ pub(super) fn read(rows: &dyn Rows, root: Ino, (ino, inode): (Ino, &Inode), at: 
     let total = inode
         .is_directory()
         .then(|| history::require(rows, &TotalKey(ino), Some(at)));
-    // A hard link may owe its version to a name that the mirror does not copy.
-    let mut has_role = !inode.posix.was_linked;
+    // A file may owe its version to a hard link that the mirror does not copy, or to a directory above the mirror's.
+    let mut has_role = inode.versioning().is_some();
     for name in inode.names().filter(|_| inode.versions.is_some()) {
         has_role = has_role || is_versioned(rows, root, name.ino, at)?;
     }

@@ -51,8 +51,12 @@ pub(crate) fn run(
         | MirrorAction::Takeover(TakeoverAction::Refresh(_)) => ends::find_for_peer(tx.rows(), end)?,
         _ => ends::find(tx.rows(), end)?,
     };
-    // Old versions are stored at the top of their versioned directory, so a part of one cannot be mirrored.
-    if !matches!(
+    // Old versions are stored at the top of their versioned directory, so no round may write into a part of one. A source that has
+    // become such a part goes on sending its current files.
+    let stays_source = row.state.role == Source
+        && !matches!(action, MirrorAction::Create(_) | MirrorAction::Demote | MirrorAction::Reverse { .. });
+    if !(stays_source && tx.is_upgraded())
+        && !matches!(
         action,
         MirrorAction::Remove | MirrorAction::Attach | MirrorAction::Promote | MirrorAction::Report(_)
     ) && Slot::of(tx.rows(), &names::absolute(tx.rows(), end.root, &FsPath::root())?)?.is_some()

@@ -11,6 +11,7 @@ use gabion_protocol::path::FsPath;
 
 use super::succession::{cover, next, next_file, record_removal};
 use super::{archive, drafts, folders, is_ordinary, object_metadata, trees};
+use crate::features::mirror_guard;
 use crate::history::slot::Slot;
 use crate::history::version_index;
 use crate::namespace::totals::Weight;
@@ -52,6 +53,9 @@ pub(crate) fn arrive(
     let Some(slot) = slot else { return Ok(()) };
     if inode.is_directory() && version_index::contains_versioned(tx.rows(), ino)? {
         return Err(VersionRefusal::Nested.into());
+    }
+    if inode.is_directory() {
+        mirror_guard::refuse_versions_above(tx, ino)?;
     }
     if is_tree(tx, ino, inode)? {
         for (file, paths) in trees::files_to_move(tx, ino)? {
