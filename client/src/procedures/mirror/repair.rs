@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::try_join_all;
 use gabion_protocol::hint::{FileName, Origin, Position};
 use gabion_protocol::messages::master::mirrors::{
-    DamagedRange, MirrorAction, MirrorAnswer, MirrorQuery, MirrorSnapshot, NewFile, Replacement,
+    DamagedRange, LostExtent, MirrorAction, MirrorAnswer, MirrorQuery, MirrorSnapshot, NewFile, REPAIRED_COPIES_MAX, Replacement,
 };
 use gabion_protocol::text::count;
 
@@ -16,7 +16,7 @@ use super::switch::{RESYNCHRONISE, has_followed};
 use super::window::READ_BYTES;
 use crate::data::write::LooseChunk;
 use crate::procedures::Control;
-use crate::{Error, ErrorCode, FsPath};
+use crate::{Error, ErrorCode, FsPath, Ino};
 
 /// The most extents that are fetched at a time, and the most reads for each. An extent is buffered whole.
 const EXTENTS_MAX: usize = 4;
@@ -95,6 +95,50 @@ async fn damage(end: &End, snapshot: &MirrorSnapshot) -> Result<Vec<DamagedRange
     Ok(all)
 }
 
+/// The lost extents of an end. Its files share chunks with their old versions and their copies, which the peer may not have yet.
+#[derive(Default)]
+struct Lost {
+    by_chunk: BTreeSet<LostExtent>,
+    by_file: BTreeMap<(Ino, u64), Vec<LostExtent>>,
+}
+
+impl Lost {
+    async fn of(end: &End) -> Result<Self, Error> {
+        let (mut lost, mut after) = (Self::default(), None);
+        loop {
+            let query = MirrorQuery::LostExtents { end: end.info.end, after };
+            let MirrorAnswer::LostExtents(page, next) = end.ask(query).await? else {
+                return Err(unexpected());
+            };
+            for extent in page {
+                lost.by_chunk.insert(extent);
+                lost.by_file.entry((extent.file, extent.offset)).or_default().push(extent);
+            }
+            after = next;
+            if after.is_none() {
+                return Ok(lost);
+            }
+        }
+    }
+
+    /// Returns the files and the offsets of the extents that share the data of `range`.
+    fn copies(&self, range: &DamagedRange) -> Vec<(Ino, u64)> {
+        let own = self.by_file.get(&(range.file, range.offset)).into_iter().flatten();
+        let sharing = own.flat_map(|own| {
+            let at = |chunk_offset| LostExtent {
+                chunk_offset,
+                file: Ino(0),
+                offset: 0,
+                ..*own
+            };
+            self.by_chunk.range(at(own.chunk_offset)..at(own.chunk_offset + range.length))
+        });
+        let copies = BTreeSet::from_iter(sharing.map(|copy| (copy.file, copy.offset)));
+        let others = copies.into_iter().filter(|copy| *copy != (range.file, range.offset));
+        others.take(REPAIRED_COPIES_MAX).collect()
+    }
+}
+
 /// Returns the files of the last complete round that `end` cannot read. The paths begin at the mirror's directory.
 ///
 /// # Errors
@@ -168,7 +212,7 @@ fn classify(mut own: Vec<DamagedRange>, other: &[DamagedRange]) -> (Vec<DamagedR
 }
 
 /// Replaces the data that `end` has lost with that of `peer`. Either one may be the source. This covers the files of the last complete
-/// round, and repairs them in all snapshots that share their data.
+/// round, and repairs them in all snapshots, old versions and copies below the directory that share their data.
 ///
 /// # Errors
 /// [`ErrorCode::Conflict`] if the ends have no snapshot in common, and any error of reading from the peer or writing to the cluster.
@@ -194,14 +238,18 @@ async fn attempt(end: &End, peer: &End) -> Result<Repairs, Error> {
     let Some(plan) = plan(end, peer).await? else {
         return Ok(Repairs::default());
     };
+    let lost = match !plan.ranges.is_empty() && end.client.is_upgraded() {
+        true => Lost::of(end).await?,
+        false => Lost::default(),
+    };
     for ranges in plan.ranges.chunks(EXTENTS_MAX) {
-        let all = Vec::from_iter(ranges.iter().map(|range| replace(end, peer, &plan.snapshots, range)));
+        let all = Vec::from_iter(ranges.iter().map(|range| replace(end, peer, &plan.snapshots, range, lost.copies(range))));
         try_join_all(all).await?;
     }
     Ok(plan.outcome)
 }
 
-async fn replace(end: &End, peer: &End, [own, other]: &[MirrorSnapshot; 2], range: &DamagedRange) -> Result<(), Error> {
+async fn replace(end: &End, peer: &End, [own, other]: &[MirrorSnapshot; 2], range: &DamagedRange, copies: Vec<(Ino, u64)>) -> Result<(), Error> {
     let copy = below(&peer.info.path, in_snapshot(other, &range.path)?.as_str())?;
     let opened = peer.client.open(&copy).await;
     let reader = opened.map_err(|error| peer.blame(error))?.without_disk_cache();
@@ -244,7 +292,11 @@ async fn replace(end: &End, peer: &End, [own, other]: &[MirrorSnapshot; 2], rang
         offset: range.offset,
         chunk,
     };
-    match end.send(MirrorAction::Repair(Box::new(replacement))).await {
+    let action = match copies.is_empty() {
+        true => MirrorAction::Repair(Box::new(replacement)),
+        false => MirrorAction::RepairWithCopies(Box::new(replacement), copies),
+    };
+    match end.send(action).await {
         Ok(_) => loose.used(),
         // Another process has repaired the extent, or a replica has returned.
         Err(error) if error.code() == ErrorCode::PreconditionFailed => {}
@@ -261,7 +313,7 @@ mod tests {
     fn only_lost_ranges_that_the_peer_can_read_are_fetched() {
         let range = |path: &str, offset, is_lost| DamagedRange {
             path: FsPath::parse(path).unwrap(),
-            file: gabion_protocol::Ino(2),
+            file: Ino(2),
             offset,
             length: 10,
             replicas: 1,

@@ -76,6 +76,10 @@ impl Master {
                     let answers = answers.as_ref().map(|answers| answers as &damage::Answers<'_>);
                     MirrorAnswer::Damage(damage::page(view, (*end, snapshot), *after, BUDGET, answers)?)
                 }
+                MirrorQuery::LostExtents { end, after } => {
+                    let (extents, next) = damage::lost_extents(view, *end, after.as_deref())?;
+                    MirrorAnswer::LostExtents(extents, next)
+                }
                 MirrorQuery::Changes {
                     end,
                     from,

@@ -263,6 +263,7 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
             | MirrorAction::Reverse { .. } => on("change the mirror", &""),
             MirrorAction::Report(_) | MirrorAction::Allow(_) | MirrorAction::AcceptMove => on("change the mirror", &""),
             MirrorAction::Repair(_) => on("replace the lost data", &"").needs_space(),
+            MirrorAction::RepairWithCopies(..) => on("replace the lost data", &"").needs_space().needs_upgrade(true),
         }
         .access(Paths),
 

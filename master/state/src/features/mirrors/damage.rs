@@ -9,7 +9,7 @@ use gabion_protocol::ids::{Ino, ServerId, SessionId};
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::Seal;
 use gabion_protocol::messages::master::mirrors::{
-    DamagePage, DamagedRange, MirrorEnd, MirrorSnapshot, MirrorState, Replacement,
+    DamagePage, DamagedRange, LostExtent, MirrorEnd, MirrorSnapshot, MirrorState, REPAIRED_COPIES_MAX, Replacement,
 };
 
 use super::changes::Budget;
@@ -21,14 +21,17 @@ use crate::files::ranges;
 use crate::history;
 use crate::store::invocation::Purpose;
 use crate::store::key::{
-    self, Body, ChunkKey, Extent, ExtentKey, HistoryKey, InodeKey, Key as _, Kind, Revision, Value as _,
+    self, Body, ChunkKey, Extent, ExtentKey, HistoryKey, InodeKey, Key as _, Kind, OldValue, Revision, Value as _,
 };
 use crate::store::reply::{MirrorRefusal, Refusal};
 use crate::store::rows::{Rows, RowsError};
-use crate::store::tx::{ApplyError, Tx};
+use crate::store::tx::{ApplyError, Tx, at_most};
 
 /// The most live extents, and the most old ones, that one repair examines **[format]**.
 const EXTENTS_MAX: usize = 10_000;
+
+/// The extents that are examined for one page of lost ones. Even if all are lost, they fit a message.
+const PAGE_EXTENTS: usize = 4000;
 
 /// Tells whether a chunkserver can be expected to answer.
 pub type Answers<'a> = dyn Fn(ServerId) -> bool + 'a;
@@ -100,7 +103,54 @@ pub fn page(
     Ok(DamagePage { ranges, next })
 }
 
-/// Replaces a lost extent of the end at `root`. Every live or old extent of the file that is a part of it is replaced too.
+/// Returns whether `file` is in the directory `root` of an end with this `state`, now or in one of its snapshots.
+fn belongs_to(rows: &dyn Rows, (root, state): (Ino, &MirrorState), file: Ino) -> Result<bool, RowsError> {
+    let revisions = state.snapshots().map(|snapshot| Some(Revision(snapshot.revision)));
+    for at in revisions.chain([None]) {
+        if mirror_guard::any_within_as_of(rows, vec![file], &[root].into(), at)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Returns a page of the lost extents of the files of `end`, and the row after which the next one begins. It examines the live extents
+/// of the cluster, and then those in history.
+///
+/// # Errors
+/// A refusal if the key does not manage the end.
+pub fn lost_extents(
+    rows: &dyn Rows,
+    end: MirrorEnd,
+    after: Option<&[u8]>,
+) -> Result<(Vec<LostExtent>, Option<Vec<u8>>), ApplyError> {
+    let (state, unretired, old) = (ends::find(rows, end)?.state, unretired(rows)?, HistoryKey::extents());
+    let is_old = after.is_some_and(|after| *after >= *old);
+    let all = if is_old { &old[..] } else { ExtentKey::ALL };
+    let from = after.map(|after| [after, &[0]].concat()).unwrap_or_default().max(all.to_vec());
+    let (page, mut found) = (rows.scan(&from, &key::prefix_end(all).max(from.clone()), PAGE_EXTENTS)?, Vec::new());
+    let next = page.get(PAGE_EXTENTS - 1).map(|(last, _)| last.clone());
+    for (mut row, mut value) in page {
+        if is_old {
+            value = OldValue::decode(&value).map_err(|why| key::corrupt(&row, why))?.value;
+            row = key::decode::<HistoryKey>(&row)?.key;
+        }
+        let extent = Extent::decode(&value).map_err(|why| key::corrupt(&row, why))?;
+        let ExtentKey { ino: file, offset } = key::decode(&row)?;
+        if is_lost(rows, &unretired, &extent)? && belongs_to(rows, (end.root, &state), file)? {
+            found.push(LostExtent {
+                chunk: extent.chunk,
+                chunk_offset: extent.chunk_offset,
+                file,
+                offset,
+            });
+        }
+    }
+    Ok((found, next.or_else(|| (!is_old).then_some(old))))
+}
+
+/// Replaces a lost extent of the end at `root`. Every live or old extent of the file that is a part of it is replaced too, and so are
+/// those that `copies` names by their file and their offset.
 pub(super) fn repair(
     tx: &mut Tx<'_>,
     session: SessionId,
@@ -111,7 +161,9 @@ pub(super) fn repair(
         offset,
         chunk,
     }: &Replacement,
+    copies: &[(Ino, u64)],
 ) -> Result<(), ApplyError> {
+    at_most(copies.len(), REPAIRED_COPIES_MAX)?;
     ends::require_snapshot(state, snapshot)?;
     let (file, at, seal) = (*file, Some(Revision(snapshot.revision)), &chunk.seal);
     let is_inside = mirror_guard::any_within_as_of(tx.rows(), vec![file], &[root].into(), at)?;
@@ -133,22 +185,34 @@ pub(super) fn repair(
     }
 
     tx.command.purpose = Purpose::Repair;
-    let [from, to] = [*offset, offset + lost.length].map(|offset| ExtentKey::at(file, offset).encode());
+    redirect_range(tx, file, [*offset, offset + lost.length], &lost, seal)?;
+    for &(copy, offset) in copies {
+        // The sender manages only this directory, and a checksum would not stop it from forging the data of other files.
+        if belongs_to(tx.base(), (root, state), copy)? {
+            redirect_range(tx, copy, [offset, offset.saturating_add(1)], &lost, seal)?;
+        }
+    }
+    // The seal has counted a reference of its own.
+    Ok(chunks::remove_reference(tx, seal.chunk)?)
+}
+
+/// Applies [`redirect`] to the live and the old extents of `file` that begin in `range`.
+fn redirect_range(tx: &mut Tx<'_>, file: Ino, range: [u64; 2], lost: &Extent, seal: &Seal) -> Result<(), RowsError> {
+    let [from, to] = range.map(|offset| ExtentKey::at(file, offset).encode());
     for (row, extent) in key::scan::<ExtentKey>(tx.rows(), &from, &to, EXTENTS_MAX)? {
-        if let Some(new) = redirect(tx, extent, &lost, seal)? {
+        if let Some(new) = redirect(tx, extent, lost, seal)? {
             tx.put(&row, &new);
         }
     }
     let [from, to] = [from, to].map(|row| [&[Kind::History as u8], &row[..]].concat());
     for (row, mut old) in key::scan::<HistoryKey>(tx.rows(), &from, &to, EXTENTS_MAX)? {
         let extent = Extent::decode(&old.value).map_err(|why| key::corrupt(&row.key, why))?;
-        if let Some(new) = redirect(tx, extent, &lost, seal)? {
+        if let Some(new) = redirect(tx, extent, lost, seal)? {
             old.value = new.encode();
             tx.put(&row, &old);
         }
     }
-    // The seal has counted a reference of its own.
-    Ok(chunks::remove_reference(tx, seal.chunk)?)
+    Ok(())
 }
 
 /// Moves the reference of `extent` to the chunk of `seal` if it is a part of `lost`, and returns the extent that the caller must store.

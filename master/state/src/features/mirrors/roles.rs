@@ -70,7 +70,8 @@ pub(crate) fn run(
         (MirrorAction::Report(observation), _) => condition::record(&mut row, observation),
         (MirrorAction::Allow(key), _) => allow(tx, &mut row, key.as_deref(), wall_ms)?,
         (MirrorAction::AcceptMove, _) => row.notes.paths.clear(),
-        (MirrorAction::Repair(replacement), _) => damage::repair(tx, session, (end.root, &old), replacement)?,
+        (MirrorAction::Repair(replacement), _) => damage::repair(tx, session, (end.root, &old), replacement, &[])?,
+        (MirrorAction::RepairWithCopies(replacement, copies), _) => damage::repair(tx, session, (end.root, &old), replacement, copies)?,
         (MirrorAction::Takeover(TakeoverAction::Refresh(page)), Source | Demoted) => {
             import::run(tx, (end, &old), page, wall_ms)?
         }

@@ -43,7 +43,7 @@ pub enum MirrorRefusal {
     #[error("the copy differs from its source in size or checksum")]
     Differs,
     /// The directory lies below a versioned one.
-    #[error("the directory is inside a versioned directory")]
+    #[error("a mirror would cover only a part of a versioned directory")]
     InVersioned,
     /// A repair names data that the cluster may still have.
     #[error("the data is not lost")]

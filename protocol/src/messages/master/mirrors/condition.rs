@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::state::MirrorSnapshot;
-use crate::ids::Ino;
+use crate::ids::{ChunkId, Ino};
 use crate::messages::fields::tagged_fields;
 use crate::messages::master::SealedChunk;
 use crate::path::FsPath;
@@ -94,4 +94,17 @@ pub struct Replacement {
     pub offset: u64,
     /// The chunk, which holds exactly the bytes of the extent.
     pub chunk: SealedChunk,
+}
+
+/// An extent whose chunk cannot be read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LostExtent {
+    /// The chunk.
+    pub chunk: ChunkId,
+    /// The offset in the chunk at which the extent begins.
+    pub chunk_offset: u64,
+    /// The file.
+    pub file: Ino,
+    /// The offset of the extent in the file.
+    pub offset: u64,
 }

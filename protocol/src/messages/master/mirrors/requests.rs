@@ -6,7 +6,7 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 
 use super::changes::{ChangePage, Cursor, Reversal, Step};
-use super::condition::{DamagePage, MirrorCondition, Observation, Replacement};
+use super::condition::{DamagePage, LostExtent, MirrorCondition, Observation, Replacement};
 use super::state::{MirrorEnd, MirrorInfo, MirrorPeer, MirrorRole, MirrorSnapshot};
 use super::takeover::{GuestS3Key, ItemKey, Readiness, SealedPage, TakeoverAction};
 use crate::ids::{Ino, SessionId};
@@ -81,6 +81,9 @@ pub enum MirrorAction {
     Repair(Box<Replacement>),
     /// Changes what the end takes over.
     Takeover(TakeoverAction),
+    /// Does what [`Self::Repair`] does, also for the extents at these offsets of other files that share the lost data, such as old
+    /// versions. It takes at most [`REPAIRED_COPIES_MAX`], and needs feature level 6.
+    RepairWithCopies(Box<Replacement>, Vec<(Ino, u64)>),
 }
 
 /// What the writer of a target does. Append only.
@@ -155,6 +158,13 @@ pub enum MirrorQuery {
         /// The name after which the page begins.
         after: String,
     },
+    /// Lists the unreadable extents of an end's files, whether they are live or in any snapshot. Answer: [`MirrorAnswer::LostExtents`].
+    LostExtents {
+        /// The end.
+        end: MirrorEnd,
+        /// The position from the previous page.
+        after: Option<Vec<u8>>,
+    },
 }
 
 /// The answer to a command or query about mirrors. Append only.
@@ -180,4 +190,9 @@ pub enum MirrorAnswer {
     Readiness(Box<Readiness>),
     /// A page of S3 keys.
     S3Keys(Vec<GuestS3Key>),
+    /// A page of extents, which may be empty, and the position after which the next one begins.
+    LostExtents(Vec<LostExtent>, Option<Vec<u8>>),
 }
+
+/// The most copies of a lost extent that one command repairs.
+pub const REPAIRED_COPIES_MAX: usize = 4000;
