@@ -255,8 +255,9 @@ fn place(rows: &dyn Rows, path: &FsPath) -> Result<Place, RowsError> {
             Some(dentry) => {
                 let inode = key::require(rows, &InodeKey(dentry.ino))?;
                 let versioned = Slot::of(rows, &led)?.zip(inode.version());
+                let keeper = versioned.filter(|(slot, version)| slot.keeps(version));
                 if let Body::File(content) = inode.body
-                    && !versioned.is_some_and(|(slot, version)| slot.keeps(&version))
+                    && keeper.map_or(Ok(true), |(slot, _)| has_quota_below(rows, slot.root, place.directory))?
                 {
                     place.replaced = content.length;
                 }
@@ -269,6 +270,14 @@ fn place(rows: &dyn Rows, path: &FsPath) -> Result<Place, RowsError> {
         }
     }
     Ok(place)
+}
+
+/// Returns whether a quota applies to `directory` that does not count the old versions in `top`. A reservation is the same for all
+/// quotas, so it must then leave out the replaced file. The quotas that count its version see those bytes at the commit.
+fn has_quota_below(rows: &dyn Rows, top: Ino, directory: Ino) -> Result<bool, RowsError> {
+    let way = way_up(rows, directory)?.unwrap_or_default();
+    let below = way.split(|above| *above == top).next().unwrap_or_default();
+    Ok(lookup::level(rows)? >= gabion_protocol::hello::LEVEL_MAX && bytes_left(rows, below)?.is_some())
 }
 
 /// Returns how many bytes an upload needs, and how many of them at least: those that are written already.
