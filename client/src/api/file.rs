@@ -322,7 +322,8 @@ impl File {
     pub async fn close(self) -> Result<(), Error> {
         let ended = self.end_draft().await;
         if self.0.target.lease.is_some() {
-            self.command(Change::EndLease, || format!("close {}", self.path())).await?;
+            self.command(Change::EndLease, || format!("close {}", self.path()))
+                .await?;
         }
         ended.map(drop)
     }

@@ -57,9 +57,16 @@ async fn enable(context: &Context, enable: Enable) -> Result<(), Failure> {
 
 async fn expire(context: &Context, expire: Expire) -> Result<(), Failure> {
     let (path, _) = context.client.resolve(&expire.path).await?;
-    if let Some((top, _)) = versioned_directory(context, &path).await?.filter(|(top, _)| *top != path) {
+    if let Some((top, _)) = versioned_directory(context, &path)
+        .await?
+        .filter(|(top, _)| *top != path)
+    {
         let message = format!("an expiry applies to the whole versioned directory, which is {top}");
-        return Err(Failure::code(ErrorCode::InvalidArgument, message, "name that directory"));
+        return Err(Failure::code(
+            ErrorCode::InvalidArgument,
+            message,
+            "name that directory",
+        ));
     }
     let after_ms = expire.after.filter(|_| !expire.never).map(Span::millis);
     update(context, &path, VersionChange::Expiry(after_ms).into()).await

@@ -206,7 +206,10 @@ async fn delete_old_symlinks(bucket: &Bucket) -> Result<(), Error> {
     // The oldest go first, so that none becomes current again.
     for (key, id) in old.into_iter().rev() {
         let (path, options) = (objects::path_of(&bucket.path, &key)?, bucket.change(None, Vec::new()));
-        bucket.names().delete_version(&path, id, Governance::Respect, options).await?;
+        bucket
+            .names()
+            .delete_version(&path, id, Governance::Respect, options)
+            .await?;
     }
     Ok(())
 }

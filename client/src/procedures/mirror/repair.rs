@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::try_join_all;
 use gabion_protocol::hint::{FileName, Origin, Position};
 use gabion_protocol::messages::master::mirrors::{
-    DamagedRange, LostExtent, MirrorAction, MirrorAnswer, MirrorQuery, MirrorSnapshot, NewFile, REPAIRED_COPIES_MAX, Replacement,
+    DamagedRange, LostExtent, MirrorAction, MirrorAnswer, MirrorQuery, MirrorSnapshot, NewFile, REPAIRED_COPIES_MAX,
+    Replacement,
 };
 use gabion_protocol::text::count;
 
@@ -106,13 +107,19 @@ impl Lost {
     async fn of(end: &End) -> Result<Self, Error> {
         let (mut lost, mut after) = (Self::default(), None);
         loop {
-            let query = MirrorQuery::LostExtents { end: end.info.end, after };
+            let query = MirrorQuery::LostExtents {
+                end: end.info.end,
+                after,
+            };
             let MirrorAnswer::LostExtents(page, next) = end.ask(query).await? else {
                 return Err(unexpected());
             };
             for extent in page {
                 lost.by_chunk.insert(extent);
-                lost.by_file.entry((extent.file, extent.offset)).or_default().push(extent);
+                lost.by_file
+                    .entry((extent.file, extent.offset))
+                    .or_default()
+                    .push(extent);
             }
             after = next;
             if after.is_none() {
@@ -131,7 +138,8 @@ impl Lost {
                 offset: 0,
                 ..*own
             };
-            self.by_chunk.range(at(own.chunk_offset)..at(own.chunk_offset + range.length))
+            self.by_chunk
+                .range(at(own.chunk_offset)..at(own.chunk_offset + range.length))
         });
         let copies = BTreeSet::from_iter(sharing.map(|copy| (copy.file, copy.offset)));
         let others = copies.into_iter().filter(|copy| *copy != (range.file, range.offset));
@@ -243,13 +251,23 @@ async fn attempt(end: &End, peer: &End) -> Result<Repairs, Error> {
         false => Lost::default(),
     };
     for ranges in plan.ranges.chunks(EXTENTS_MAX) {
-        let all = Vec::from_iter(ranges.iter().map(|range| replace(end, peer, &plan.snapshots, range, lost.copies(range))));
+        let all = Vec::from_iter(
+            ranges
+                .iter()
+                .map(|range| replace(end, peer, &plan.snapshots, range, lost.copies(range))),
+        );
         try_join_all(all).await?;
     }
     Ok(plan.outcome)
 }
 
-async fn replace(end: &End, peer: &End, [own, other]: &[MirrorSnapshot; 2], range: &DamagedRange, copies: Vec<(Ino, u64)>) -> Result<(), Error> {
+async fn replace(
+    end: &End,
+    peer: &End,
+    [own, other]: &[MirrorSnapshot; 2],
+    range: &DamagedRange,
+    copies: Vec<(Ino, u64)>,
+) -> Result<(), Error> {
     let copy = below(&peer.info.path, in_snapshot(other, &range.path)?.as_str())?;
     let opened = peer.client.open(&copy).await;
     let reader = opened.map_err(|error| peer.blame(error))?.without_disk_cache();

@@ -127,7 +127,11 @@ fn answer(tx: &Tx<'_>, edit: &Edit, applied: &Applied) -> Result<Mutated, RowsEr
     // The reply is stored, so it must be the same on all masters. A stamp of entries would not be.
     let acls = ACL_ATTRIBUTES.into_iter().filter(|_| !tx.predates(Added::Permissions));
     let filter = AttributeFilter::computed(&[Computed::HoleBytes, Computed::Posix], acls);
-    let filter = if tx.is_upgraded() { filter.and_versions() } else { filter };
+    let filter = if tx.is_upgraded() {
+        filter.and_versions()
+    } else {
+        filter
+    };
     let other = match &edit.action {
         EditAction::Rename { from_base, from, .. } => Some((*from_base, from)),
         EditAction::Exchange { other_base, other } => Some((*other_base, other)),

@@ -8,8 +8,8 @@ use gabion_protocol::messages::master::DirectorySettings;
 
 use super::scope::{SnapshotScope, inode_of};
 use crate::store::key::{
-    self, ErasurePolicyKey, HistoryKey, InodeKey, Key, Kind, OldValue, QuotaKey, Revision, StoragePolicyKey, Value as _,
-    VersionExpiryKey,
+    self, ErasurePolicyKey, HistoryKey, InodeKey, Key, Kind, OldValue, QuotaKey, Revision, StoragePolicyKey,
+    Value as _, VersionExpiryKey,
 };
 use crate::store::rows::{Rows, RowsError, changes_of_kind};
 use crate::store::tx::Tx;
@@ -20,7 +20,10 @@ const KINDS: [Kind; 3] = [Kind::Quota, Kind::ErasurePolicy, Kind::StoragePolicy]
 /// so that a comparison of snapshots finds them.
 pub(super) fn preserve(tx: &mut Tx<'_>) -> Result<(), RowsError> {
     let changes = KINDS.iter().flat_map(|kind| changes_of_kind(tx.changes(), *kind as u8));
-    let (changes, until) = (Vec::from_iter(changes.map(|(row, new)| (row.to_vec(), new.clone()))), tx.moment());
+    let (changes, until) = (
+        Vec::from_iter(changes.map(|(row, new)| (row.to_vec(), new.clone()))),
+        tx.moment(),
+    );
     for (key, new) in changes {
         let old = tx.base().get(&key)?;
         if old == new {
@@ -64,6 +67,8 @@ fn get<K: Key>(rows: &dyn Rows, setting: &K, at: Option<Revision>) -> Result<Opt
     match key::scan::<HistoryKey>(rows, &from, &to, 1)?.pop() {
         None => key::get(rows, setting),
         Some((_, old)) if old.value.is_empty() => Ok(None),
-        Some((row, old)) => K::Value::decode(&old.value).map(Some).map_err(|why| key::corrupt(&row.key, why)),
+        Some((row, old)) => K::Value::decode(&old.value)
+            .map(Some)
+            .map_err(|why| key::corrupt(&row.key, why)),
     }
 }

@@ -5,7 +5,8 @@ use gabion_protocol::access::s3::{FIRST_STAMP, KEYS_DIRECTORY, UPLOADS_DIRECTORY
 use gabion_protocol::hello::LEVEL_MAX;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::{
-    SHORT_NAME_BYTES_MAX, VERSION_SEPARATOR, VERSIONS_DIRECTORY, VersionId, Versioning, archived_path, split_version_position, version_position,
+    SHORT_NAME_BYTES_MAX, VERSION_SEPARATOR, VERSIONS_DIRECTORY, VersionId, Versioning, archived_path,
+    split_version_position, version_position,
 };
 use gabion_protocol::path::FsPath;
 
@@ -137,7 +138,11 @@ impl Slot {
     /// Returns the slot whose old version is stored at this path, if that is in the archive.
     pub(crate) fn before_archiving(&self) -> Option<Self> {
         let (key, _) = split_version_position(self.key().strip_prefix(VERSIONS_DIRECTORY)?.strip_prefix('/')?)?;
-        let path = format!("{}/{}", &self.path.as_str()[..self.root_bytes], key.trim_end_matches('/'));
+        let path = format!(
+            "{}/{}",
+            &self.path.as_str()[..self.root_bytes],
+            key.trim_end_matches('/')
+        );
         let path = FsPath::parse(&path).ok()?;
         Some(Self { path, ..*self })
     }
@@ -228,7 +233,9 @@ fn belongs_to_gateway(rows: &dyn Rows, path: &FsPath) -> Result<bool, RowsError>
     for (depth, _) in path.names().enumerate().filter(is_reserved) {
         if let Some(above) = lookup::descend(rows, Ino::ROOT, path.names().take(depth), None)?
             && let Some(attributes) = key::get(rows, &AttributesKey(above))?
-            && attributes.extended.contains_key(&format!("{STAMP_PREFIX}{FIRST_STAMP}"))
+            && attributes
+                .extended
+                .contains_key(&format!("{STAMP_PREFIX}{FIRST_STAMP}"))
         {
             return Ok(true);
         }

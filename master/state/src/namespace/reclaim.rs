@@ -14,8 +14,8 @@ use crate::history::tracking;
 use crate::store::deadlines;
 use crate::store::key::{
     self, AttributesKey, Body, DentryKey, ErasurePolicyKey, ExtentKey, FragmentedKey, InodeKey, Key, ReadersKey,
-    ReclaimKey, ReclaimProgress, ReclaimProgressKey, ScheduleKey, StoragePolicyKey, TotalKey, VersionExpiryKey, VersionedTreeKey,
-    WriteLeaseKey,
+    ReclaimKey, ReclaimProgress, ReclaimProgressKey, ScheduleKey, StoragePolicyKey, TotalKey, VersionExpiryKey,
+    VersionedTreeKey, WriteLeaseKey,
 };
 use crate::store::rows::RowsError;
 use crate::store::tx::Tx;

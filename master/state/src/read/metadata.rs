@@ -5,8 +5,8 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{LISTED_ATTRIBUTES_BYTES_MAX, SNAPSHOT_DIRECTORY};
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{
-    AttributeFilter, Attributes, Computed, DirectorySettings, FileTime, Metadata, MetadataPage, MetadataQuery, MetadataRead, PosixStat,
-    VersionState,
+    AttributeFilter, Attributes, Computed, DirectorySettings, FileTime, Metadata, MetadataPage, MetadataQuery,
+    MetadataRead, PosixStat, VersionState,
 };
 use gabion_protocol::path::FsPath;
 use gabion_protocol::permissions::is_shown_by_mounts;
@@ -120,7 +120,9 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
             .transpose()?
             .unwrap_or_default(),
         directory_use: directory_use.transpose()?.unwrap_or_default(),
-        settings: settings.filter(|own| *own != DirectorySettings::default()).map(Box::new),
+        settings: settings
+            .filter(|own| *own != DirectorySettings::default())
+            .map(Box::new),
     })
 }
 

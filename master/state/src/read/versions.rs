@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::messages::master::{
-    AttributeFilter, Computed, KeyPage, KeyQuery, ListedKey, ListedVersion, Metadata, VersionId, VersionPage, VersionState,
-    split_version_position, version_position,
+    AttributeFilter, Computed, KeyPage, KeyQuery, ListedKey, ListedVersion, Metadata, VersionId, VersionPage,
+    VersionState, split_version_position, version_position,
 };
 use gabion_protocol::path::FsPath;
 

@@ -8,8 +8,8 @@ use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::mirrors::{MirrorAction, RoundAction};
 use gabion_protocol::messages::master::{
     AdminStateChange, AttributeChange, Change, ClientCommand as CommandIn, Edit, EditAction, FileChange, HolderCommand,
-    LinkChange, Logged, QuotaChange, RangeChanges, Seal, SnapshotChange, SpliceAt, Stage, TreeCopy, VersionAction, VersionChange,
-    WriteBack,
+    LinkChange, Logged, QuotaChange, RangeChanges, Seal, SnapshotChange, SpliceAt, Stage, TreeCopy, VersionAction,
+    VersionChange, WriteBack,
 };
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
@@ -389,6 +389,8 @@ fn copy_rules<'a>(sources: &'a [FsPath], to: &'a FsPath) -> Rules<'a> {
 
 /// Returns whether the previous release does not know `change`.
 fn is_new(change: &AttributeChange) -> bool {
-    matches!(change, AttributeChange::Versions(VersionChange::EndDraft | VersionChange::Expiry(_)))
-        || matches!(change, AttributeChange::Implicit)
+    matches!(
+        change,
+        AttributeChange::Versions(VersionChange::EndDraft | VersionChange::Expiry(_))
+    ) || matches!(change, AttributeChange::Implicit)
 }

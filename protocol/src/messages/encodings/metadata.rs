@@ -157,7 +157,9 @@ mod tests {
     use crate::ids::Ino;
     use crate::keys::hex;
     use crate::messages::golden::samples::entry;
-    use crate::messages::master::{DirectorySettings, Entry, FileTime, InodeRevision, PosixStat, QuotaLimits, VersionInfo, VersionState};
+    use crate::messages::master::{
+        DirectorySettings, Entry, FileTime, InodeRevision, PosixStat, QuotaLimits, VersionInfo, VersionState,
+    };
 
     #[test]
     fn computed_fields_keep_their_names_and_bytes() {

@@ -62,7 +62,8 @@ pub use files::edit::{
 pub use files::handle::FileHandle;
 pub use files::key_listing::{KeyPage, KeyQuery, ListedKey, ListedVersion, VersionPage};
 pub use files::metadata::{
-    Age, AttributeFilter, Computed, DirectorySettings, DirectoryUse, Metadata, MetadataPage, MetadataQuery, MetadataRead,
+    Age, AttributeFilter, Computed, DirectorySettings, DirectoryUse, Metadata, MetadataPage, MetadataQuery,
+    MetadataRead,
 };
 pub use files::namespace::{
     ChunkGrant, CopyFiles, Entry, EntryKind, Extent, FileVersion, Located, Page, Seal, UploadOptions,
@@ -79,12 +80,15 @@ pub use files::snapshots::{
     DiffPage, LockEnd, SnapshotAfter, SnapshotAnswer, SnapshotChange, SnapshotDetails, SnapshotInfo, SnapshotPage,
     SnapshotQuery,
 };
-pub use files::trash::{DirectoryRemoval, KeptIn, Actor, TrashAfter, TrashCause, TrashEntry, TrashId, TrashLoss, TrashOrigin, TrashPage, TrashRef, TrashTotals};
+pub use files::trash::{
+    Actor, DirectoryRemoval, KeptIn, TrashAfter, TrashCause, TrashEntry, TrashId, TrashLoss, TrashOrigin, TrashPage,
+    TrashRef, TrashTotals,
+};
 pub use files::tree::{TreeCopy, TreeProgress};
 pub use files::versions::{
-    DRAFT_MS, DefaultRetention, PUBLISH_MS, RETENTION_MAX, Retention, RetentionMode, RetentionPeriod, SHORT_NAME_BYTES_MAX,
-    VERSION_SEPARATOR, VERSIONS_DIRECTORY, VersionAction, VersionChange, VersionId, VersionInfo, VersionState,
-    Versioning, archived_path, split_version_position, version_position,
+    DRAFT_MS, DefaultRetention, PUBLISH_MS, RETENTION_MAX, Retention, RetentionMode, RetentionPeriod,
+    SHORT_NAME_BYTES_MAX, VERSION_SEPARATOR, VERSIONS_DIRECTORY, VersionAction, VersionChange, VersionId, VersionInfo,
+    VersionState, Versioning, archived_path, split_version_position, version_position,
 };
 pub use freshness::Freshness;
 pub use mounts::channel::{

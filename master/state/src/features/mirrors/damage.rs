@@ -127,8 +127,14 @@ pub fn lost_extents(
     let (state, unretired, old) = (ends::find(rows, end)?.state, unretired(rows)?, HistoryKey::extents());
     let is_old = after.is_some_and(|after| *after >= *old);
     let all = if is_old { &old[..] } else { ExtentKey::ALL };
-    let from = after.map(|after| [after, &[0]].concat()).unwrap_or_default().max(all.to_vec());
-    let (page, mut found) = (rows.scan(&from, &key::prefix_end(all).max(from.clone()), PAGE_EXTENTS)?, Vec::new());
+    let from = after
+        .map(|after| [after, &[0]].concat())
+        .unwrap_or_default()
+        .max(all.to_vec());
+    let (page, mut found) = (
+        rows.scan(&from, &key::prefix_end(all).max(from.clone()), PAGE_EXTENTS)?,
+        Vec::new(),
+    );
     let next = page.get(PAGE_EXTENTS - 1).map(|(last, _)| last.clone());
     for (mut row, mut value) in page {
         if is_old {

@@ -54,12 +54,16 @@ pub(crate) fn run(
     // Old versions are stored at the top of their versioned directory, so no round may write into a part of one. A source that has
     // become such a part goes on sending its current files.
     let stays_source = row.state.role == Source
-        && !matches!(action, MirrorAction::Create(_) | MirrorAction::Demote | MirrorAction::Reverse { .. });
+        && !matches!(
+            action,
+            MirrorAction::Create(_) | MirrorAction::Demote | MirrorAction::Reverse { .. }
+        );
     if !(stays_source && tx.is_upgraded())
         && !matches!(
-        action,
-        MirrorAction::Remove | MirrorAction::Attach | MirrorAction::Promote | MirrorAction::Report(_)
-    ) && Slot::of(tx.rows(), &names::absolute(tx.rows(), end.root, &FsPath::root())?)?.is_some()
+            action,
+            MirrorAction::Remove | MirrorAction::Attach | MirrorAction::Promote | MirrorAction::Report(_)
+        )
+        && Slot::of(tx.rows(), &names::absolute(tx.rows(), end.root, &FsPath::root())?)?.is_some()
     {
         return Err(MirrorRefusal::InVersioned.into());
     }
@@ -71,7 +75,9 @@ pub(crate) fn run(
         (MirrorAction::Allow(key), _) => allow(tx, &mut row, key.as_deref(), wall_ms)?,
         (MirrorAction::AcceptMove, _) => row.notes.paths.clear(),
         (MirrorAction::Repair(replacement), _) => damage::repair(tx, session, (end.root, &old), replacement, &[])?,
-        (MirrorAction::RepairWithCopies(replacement, copies), _) => damage::repair(tx, session, (end.root, &old), replacement, copies)?,
+        (MirrorAction::RepairWithCopies(replacement, copies), _) => {
+            damage::repair(tx, session, (end.root, &old), replacement, copies)?
+        }
         (MirrorAction::Takeover(TakeoverAction::Refresh(page)), Source | Demoted) => {
             import::run(tx, (end, &old), page, wall_ms)?
         }

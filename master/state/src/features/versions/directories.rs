@@ -92,7 +92,10 @@ impl Remembered {
                         extended: BTreeMap::new(),
                     })
                 });
-            Some((until.parse().ok()?, earlier.take(EARLIER_MAX).collect::<Option<Vec<_>>>()?))
+            Some((
+                until.parse().ok()?,
+                earlier.take(EARLIER_MAX).collect::<Option<Vec<_>>>()?,
+            ))
         });
         let Some((until_ms, mut earlier)) = periods else {
             return Ok(None);
@@ -116,7 +119,13 @@ impl Remembered {
     /// Returns the mode and the attributes of the first directory that left the path at `at_ms` or later, or else of the last one.
     pub(crate) fn permissions_at(self, at_ms: i64) -> (u32, Attributes) {
         match self.earlier.into_iter().find(|earlier| earlier.until_ms >= at_ms) {
-            Some(Earlier { mode, owner, group, extended, .. }) => (
+            Some(Earlier {
+                mode,
+                owner,
+                group,
+                extended,
+                ..
+            }) => (
                 mode,
                 Attributes {
                     owner,
@@ -158,7 +167,9 @@ fn stamp(tx: &mut Tx<'_>, directory: Ino, twin: Ino) -> Result<(), RowsError> {
     let mut attributes = tx.get(&AttributesKey(directory))?.unwrap_or_default().without_s3();
     let mut earlier = Vec::new();
     if let Some(old) = Remembered::of(tx.rows(), twin)? {
-        let Attributes { owner, group, extended, .. } = old.attributes;
+        let Attributes {
+            owner, group, extended, ..
+        } = old.attributes;
         let has_others = tx.is_upgraded() && extended != attributes.extended;
         earlier = old.earlier;
         if has_others || (old.mode, &owner, &group) != (mode, &attributes.owner, &attributes.group) {

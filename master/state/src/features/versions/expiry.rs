@@ -41,7 +41,8 @@ impl Scan {
                 return Ok(None);
             };
             let archive = key::get(rows, &DentryKey::new(root, VERSIONS_DIRECTORY))?;
-            self.pending.extend(archive.map(|archive| DentryKey::new(archive.ino, "")));
+            self.pending
+                .extend(archive.map(|archive| DentryKey::new(archive.ino, "")));
             return Ok(Some(Vec::new()));
         };
         let page = key::scan_after(rows, &DentryKey::prefix(after.parent), Some(&after), PAGE)?;
@@ -51,7 +52,11 @@ impl Scan {
         for (_, entry) in page.into_iter().rev() {
             if entry.directory {
                 self.pending.push(DentryKey::new(entry.ino, ""));
-            } else if is_due(&key::require(rows, &InodeKey(entry.ino))?, expiry, Now { wall_ms, state }) {
+            } else if is_due(
+                &key::require(rows, &InodeKey(entry.ino))?,
+                expiry,
+                Now { wall_ms, state },
+            ) {
                 due.push(entry.ino);
             }
         }
@@ -96,7 +101,15 @@ pub(crate) fn apply(tx: &mut Tx<'_>, versions: &[Ino], wall_ms: i64) -> Result<O
             && !mirror_guard::is_read_only(tx.rows(), slot.root)?
         {
             let is_symlink = inode.is_symlink();
-            archive::destroy(tx, &slot, &Found { ino, version, is_symlink })?;
+            archive::destroy(
+                tx,
+                &slot,
+                &Found {
+                    ino,
+                    version,
+                    is_symlink,
+                },
+            )?;
         }
     }
     Ok(Outcome::Done)

@@ -90,10 +90,7 @@ pub(super) fn record_removal(tx: &mut Tx<'_>, slot: &Slot, of_symlink: bool) -> 
         true => Body::Link { target: ".".to_owned() },
         false => Body::File(Content::empty(settings.replicas, settings.chunk_bytes)),
     };
-    let (ino, inode) = (
-        tx.next_ino()?,
-        Inode::new(body, 0o444, version.created_ms, tx.moment()),
-    );
+    let (ino, inode) = (tx.next_ino()?, Inode::new(body, 0o444, version.created_ms, tx.moment()));
     archive::insert(tx, slot, ino, inode, version)?;
     Ok(version)
 }

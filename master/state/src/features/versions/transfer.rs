@@ -14,7 +14,9 @@ use crate::store::tx::{ApplyError, Tx};
 /// Returns the part that `inode` has in versioning, at the state time `now`.
 #[must_use]
 pub fn export(inode: &Inode, now: StateTime) -> Option<VersionState> {
-    let version = inode.stored_version().map(|version| VersionState::File(version.info(now)));
+    let version = inode
+        .stored_version()
+        .map(|version| VersionState::File(version.info(now)));
     version.or_else(|| inode.versioning().map(VersionState::Directory))
 }
 
@@ -35,7 +37,9 @@ pub fn import(tx: &mut Tx<'_>, ino: Ino, state: Option<VersionState>, wall_ms: i
             inode.versions = Some(VersionRole::Directory(settings))
         }
         Some(VersionState::File(info))
-            if inode.version().is_some() || inode.is_symlink() && tx.is_upgraded() || inode.is_directory() && folders::can_be_locked(tx) =>
+            if inode.version().is_some()
+                || inode.is_symlink() && tx.is_upgraded()
+                || inode.is_directory() && folders::can_be_locked(tx) =>
         {
             // An unchanged retention keeps its state time, because the wall clock may have jumped since.
             let retention = match inode

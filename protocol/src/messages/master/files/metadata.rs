@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 use crate::classes::StoragePolicy;
 use crate::ids::{Ino, SessionId};
 use crate::messages::master::{
-    Attributes, Entry, ErasurePolicy, FileVersion, InodeRevision, PosixStat, QuotaLimits, VersionInfo, VersionState, Versioning,
+    Attributes, Entry, ErasurePolicy, FileVersion, InodeRevision, PosixStat, QuotaLimits, VersionInfo, VersionState,
+    Versioning,
 };
 use crate::path::FsPath;
 use crate::permissions::ACL_ATTRIBUTES;

@@ -11,7 +11,9 @@ pub use changes::{
     Step, TreeChange,
 };
 pub use condition::{DamagePage, DamagedRange, Displacement, LostExtent, MirrorCondition, Observation, Replacement};
-pub use requests::{MirrorAction, MirrorAnswer, MirrorCommand, MirrorQuery, NewMirror, REPAIRED_COPIES_MAX, RoundAction};
+pub use requests::{
+    MirrorAction, MirrorAnswer, MirrorCommand, MirrorQuery, NewMirror, REPAIRED_COPIES_MAX, RoundAction,
+};
 pub use state::{MirrorEnd, MirrorInfo, MirrorPeer, MirrorRole, MirrorSnapshot, MirrorState, Round, RoundKind};
 pub use takeover::{
     Gap, GuestS3Key, Item, ItemKey, ItemKind, ItemPage, Omission, Readiness, S3Place, SealedPage, TAKEOVER_ITEMS_MAX,
