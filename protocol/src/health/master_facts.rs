@@ -1,10 +1,13 @@
-//! The checks that need what a master knows about keys, workers, counts and configuration files.
+//! The checks that need more than the overview.
 
+use std::time::Duration;
+
+use super::access::AccessFacts;
 use super::checks::*;
-use super::observations::Subjects;
-use super::rules::{about, finding, shorten};
+use super::rules::{Subjects, about, finding};
+use crate::ids::{ServerId, Timeline};
 use crate::messages::master::{Finding, Overview};
-use crate::text::{count, size};
+use crate::text::{count, rough_span, size};
 
 /// The fewest masters that tolerate the loss of one.
 const TOLERANT: usize = 3;
@@ -13,6 +16,30 @@ const TOLERANT: usize = 3;
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct MasterFacts {
+    /// Running servers that the leader cannot connect to at their advertised addresses.
+    pub unreachable: Subjects,
+    /// Chunkserver processes that may not register.
+    pub refused: Subjects,
+    /// Masters that belong to another Raft group with this cluster's key.
+    pub split_masters: Subjects,
+    /// Masters that a configuration file lists, and that belong to no Raft group.
+    pub unused_masters: Subjects,
+    /// The names and numbers of chunkservers that another directory has replaced, and that are not removed yet.
+    pub retired: Vec<(String, ServerId)>,
+    /// The leader's Raft term and the higher one that most chunkservers have obeyed, if they have.
+    pub overruled: Option<(u64, u64)>,
+    /// Whether the last restore has not been finished yet.
+    pub is_restore_open: bool,
+    /// The age of the last backup, if it is above the limit.
+    pub overdue_backup: Option<Duration>,
+    /// Who may connect to the cluster, and who should.
+    pub access: AccessFacts,
+    /// Whether an upgraded cluster has not chosen yet where file locks apply.
+    pub lacks_lock_scope: bool,
+    /// The number of stripes with too many shards on one chunkserver or in one rack.
+    pub crowded_stripes: u64,
+    /// One line for each erasure-coding policy that does not fit the cluster, and for each stripe that has failed its check.
+    pub erasure_problems: Vec<String>,
     /// Whether a restore has suspended all client keys.
     pub are_clients_suspended: bool,
     /// Whether the cluster should have had its first backup by now.
@@ -53,12 +80,28 @@ pub struct MasterFacts {
 
 impl MasterFacts {
     /// Returns the findings that follow from the facts.
-    #[must_use]
-    pub fn findings(self, overview: &Overview) -> Vec<Finding> {
-        let (mut found, detail) = (Vec::new(), "admin health --detail");
+    pub(super) fn findings(self, overview: &Overview) -> Vec<Finding> {
+        let (mut found, detail) = (Vec::from_iter(self.access.finding()), "admin health --detail");
         let mut add = |check, count, summary: &str, details, command| {
             found.extend(finding(check, count, summary.to_owned(), details, command));
         };
+        if let Some((own, theirs)) = self.overruled {
+            let summary = describe_overruled(own, theirs);
+            add(&MASTERS_BEHIND, 1, &summary, Vec::new(), "admin inventory status");
+        }
+        if self.is_restore_open {
+            let summary = "the masters were restored; no space will be freed until you finish the restore";
+            add(&RESTORE_OPEN, 1, summary, Vec::new(), "admin restore status");
+        }
+        if let Some(age) = self.overdue_backup {
+            let summary = format!("the last backup was created {} ago", rough_span(age));
+            add(&BACKUP_OLD, 1, &summary, Vec::new(), "admin backup create --help");
+        }
+        if self.lacks_lock_scope {
+            let summary = "mounts from before the upgrade may still have local file locks";
+            let command = "admin config set cluster.locks cluster";
+            add(&LOCKS_LOCAL, 1, summary, Vec::new(), command);
+        }
         if self.are_clients_suspended {
             let summary = "the masters were restored; client keys are suspended until you have reviewed their grants \
                            and revocations";
@@ -96,6 +139,14 @@ impl MasterFacts {
         let summary = count(chunks, "chunk") + " with all replicas in one rack";
         add(&CHUNKS_ONE_RACK, chunks, &summary, Vec::new(), "admin server list");
 
+        let stripes = self.crowded_stripes;
+        let summary = count(stripes, "stripe") + " with too many shards on one chunkserver or in one rack";
+        add(&STRIPES_CROWDED, stripes, &summary, Vec::new(), "admin server list");
+
+        let problems = self.erasure_problems.len() as u64;
+        let summary = format!("erasure coding has {}", count(problems, "problem"));
+        add(&ENCODING_STUCK, problems, &summary, self.erasure_problems, detail);
+
         if self.misplaced_bytes > 0 {
             let summary = size(self.misplaced_bytes) + " of replicas cannot move to their storage class";
             add(&STORAGE_MISPLACED, 1, &summary, Vec::new(), "storage status");
@@ -110,18 +161,20 @@ impl MasterFacts {
             let summary = format!("the cluster has only {voters}, but its configuration files list {configured}");
             add(&TOO_FEW_MASTERS, 1, &summary, Vec::new(), "admin raft status");
         }
-        let words = ("server", "without confirmed disk encryption");
-        found.extend(about(&DISK_NOT_ENCRYPTED, words, self.unencrypted, detail));
-        found.extend(about(&CLOCK_WRONG, ("clock", "wrong"), self.wrong_clocks, detail));
-        found.extend(about(&DISK_SLOW, ("disk", "slow"), self.slow_disks, detail));
-        found.extend(about(
-            &LIMIT_NEAR,
-            ("limit", "nearly reached"),
-            self.full_tables,
-            detail,
-        ));
-        let words = ("background worker", &*format!("failing on m{}", overview.made_by));
-        found.extend(about(&WORKER_FAILING, words, self.failing_workers, detail));
+        let failing = format!("failing on m{}", overview.made_by);
+        for (check, words, subjects) in [
+            (&ADDRESS_UNREACHABLE, ("server", "unreachable"), self.unreachable),
+            (&SERVER_REFUSED, ("chunkserver", "refused"), self.refused),
+            (&MASTERS_SPLIT, ("master", "in a separate cluster"), self.split_masters),
+            (&MASTER_UNUSED, ("master", "outside the cluster"), self.unused_masters),
+            (&DISK_NOT_ENCRYPTED, ("server", "without confirmed disk encryption"), self.unencrypted),
+            (&CLOCK_WRONG, ("clock", "wrong"), self.wrong_clocks),
+            (&DISK_SLOW, ("disk", "slow"), self.slow_disks),
+            (&LIMIT_NEAR, ("limit", "nearly reached"), self.full_tables),
+            (&WORKER_FAILING, ("background worker", failing.as_str()), self.failing_workers),
+        ] {
+            found.extend(about(check, words, subjects, detail));
+        }
         for (check, state, mirrors) in [
             (&MIRROR_BEHIND, "behind", self.late_mirrors),
             (&MIRROR_FAILING, "failing", self.failing_mirrors),
@@ -134,7 +187,23 @@ impl MasterFacts {
         ] {
             found.extend(about(check, ("mirror", state), mirrors, "mirror status"));
         }
-        found.iter_mut().for_each(shorten);
         found
+    }
+}
+
+/// Says what it means that chunkservers have obeyed a leader of the term `theirs`, although the leader has the term `own`.
+#[must_use]
+pub fn describe_overruled(own: u64, theirs: u64) -> String {
+    let timeline = Timeline::of_number(theirs);
+    if timeline > Timeline::of_number(own) {
+        format!(
+            "a restore has replaced these masters, and the chunkservers follow the restored masters (the value for \
+             `--after-timeline` is {timeline})"
+        )
+    } else {
+        format!(
+            "the masters are running on old copies of their directories: they are in Raft term {own}, but the \
+             chunkservers have seen term {theirs}"
+        )
     }
 }

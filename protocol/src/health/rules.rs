@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use super::checks::*;
-use super::observations::{Observations, Subjects};
+use super::master_facts::MasterFacts;
 use crate::host::config::Span;
 use crate::limits::{FINDING_DETAILS_MAX, HEALTH_TEXT_BYTES_MAX};
 use crate::messages::master::{
@@ -18,6 +18,9 @@ pub const REPAIR_STALL_MAX: Duration = Duration::from_secs(10 * 60);
 const DAYS_LEFT_MIN: u32 = 7;
 /// Subjects that a summary names.
 const NAMED_MAX: usize = 3;
+
+/// Masters or chunkservers by name, each with a description of its problem.
+pub type Subjects = Vec<(String, String)>;
 
 /// The limits that operators can set for the checks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,12 +50,13 @@ impl Default for Thresholds {
 #[must_use]
 pub fn findings(
     overview: &Overview,
-    observations: &Observations,
+    facts: MasterFacts,
     thresholds: &Thresholds,
     mut age: impl FnMut(&str) -> Duration,
 ) -> Vec<Finding> {
-    let mut found = Vec::new();
-    found.extend(of_configuration(overview, observations));
+    let shared = overview.servers.iter().flat_map(shared_disks).collect();
+    let words = ("disk", "on a shared file system");
+    let mut found = vec![about(&DISK_SHARED, words, shared, "admin disk list")];
     found.extend(of_masters(overview));
     found.extend(of_servers(overview, thresholds));
     // A master without a leader may be the one that is cut off: it must not call data missing that others can read.
@@ -63,9 +67,9 @@ pub fn findings(
             space(overview, thresholds),
             upgrade(overview),
         ]);
-        found.push(switched_off(overview, observations));
+        found.push(switched_off(overview, &facts));
     }
-    let mut found: Vec<Finding> = found.into_iter().flatten().collect();
+    let mut found: Vec<Finding> = found.into_iter().flatten().chain(facts.findings(overview)).collect();
     for finding in &mut found {
         let age = age(&finding.code);
         finding.age_ms = Span(age).millis();
@@ -79,9 +83,8 @@ pub fn findings(
     found
 }
 
-/// Returns an overview with the findings that `status` alone shows, for those who can get no other: users without an
-/// operator's key. Ages and the masters' thresholds are not known, so there
-/// is no grace period, and space is not judged. `made_at_ms` is the wall clock.
+/// Returns an overview with the findings that `status` alone shows, which needs no operator's key. Ages and the masters'
+/// thresholds are not known, so there is no grace period, and space is not judged. `made_at_ms` is the wall clock.
 #[must_use]
 pub fn assess_status(status: Status, made_at_ms: i64) -> Overview {
     let mut overview = Overview::from_status(status, made_at_ms);
@@ -89,7 +92,7 @@ pub fn assess_status(status: Status, made_at_ms: i64) -> Overview {
         grace_max: Duration::ZERO,
         ..Thresholds::default()
     };
-    overview.findings = findings(&overview, &Observations::default(), &thresholds, |_| Duration::ZERO);
+    overview.findings = findings(&overview, MasterFacts::default(), &thresholds, |_| Duration::ZERO);
     overview
 }
 
@@ -194,32 +197,6 @@ fn servers(overview: &Overview, describe: impl Fn(&ServerOverview) -> Option<Str
         .filter(|server| server.admin_state != AdminState::Removing);
     let named = |server: &ServerOverview| describe(server).map(|what| (server.info.name.clone(), what));
     members.filter_map(named).collect()
-}
-
-/// Returns the findings about mistakes in configuration files, at boot, or in copying a machine.
-fn of_configuration(overview: &Overview, observed: &Observations) -> [Option<Finding>; 5] {
-    let of = |check, words, subjects: &Subjects| about(check, words, subjects.clone(), "admin health --detail");
-    let shared = overview.servers.iter().flat_map(shared_disks).collect();
-    [
-        of(&ADDRESS_UNREACHABLE, ("server", "unreachable"), &observed.unreachable),
-        of(&SERVER_REFUSED, ("chunkserver", "refused"), &observed.refused),
-        of(
-            &MASTERS_SPLIT,
-            ("master", "in a separate cluster"),
-            &observed.split_masters,
-        ),
-        of(
-            &MASTER_UNUSED,
-            ("master", "outside the cluster"),
-            &observed.unused_masters,
-        ),
-        about(
-            &DISK_SHARED,
-            ("disk", "on a shared file system"),
-            shared,
-            "admin disk list",
-        ),
-    ]
 }
 
 /// Returns the disks of `server` that share a file system. Only these give a reason although they are serving.
@@ -515,7 +492,7 @@ fn upgrade(overview: &Overview) -> Option<Finding> {
     finding(&UPGRADE_OPEN, behind, summary, lines(&levels), "admin upgrade status")
 }
 
-fn switched_off(overview: &Overview, observations: &Observations) -> Option<Finding> {
+fn switched_off(overview: &Overview, facts: &MasterFacts) -> Option<Finding> {
     let mut all = Vec::new();
     for server in &overview.servers {
         let state = match server.admin_state {
@@ -535,7 +512,7 @@ fn switched_off(overview: &Overview, observations: &Observations) -> Option<Find
         let drained = server.disks.iter().filter(|disk| disk.state == DiskState::Draining);
         all.extend(drained.map(|disk| (format!("{name} is draining disk {}", disk.directory), "admin disk list")));
     }
-    for (name, number) in &observations.retired {
+    for (name, number) in &facts.retired {
         let what = format!(
             "the former {name} (number {number}) has not been removed yet; before you remove it, check that the disks \
              of the current {name} are mounted"

@@ -99,7 +99,7 @@ fn low_master_disk(overview: &mut Overview) {
 pub(super) fn after(seconds: u64, fault: impl FnOnce(&mut Overview)) -> Overview {
     let mut overview = healthy(3);
     fault(&mut overview);
-    overview.findings = findings(&overview, &Observations::default(), &Thresholds::default(), |_| {
+    overview.findings = findings(&overview, MasterFacts::default(), &Thresholds::default(), |_| {
         Duration::from_secs(seconds)
     });
     overview
@@ -181,33 +181,18 @@ fn each_fault_has_its_finding_and_no_other() {
         );
     }
     let mut covered: BTreeSet<_> = cases.iter().flat_map(|case| case.0).collect();
-    let all_wrong = RecoveryFacts {
+    let facts = MasterFacts {
         overruled: Some((1, 2)),
         is_restore_open: true,
         overdue_backup: Some(Duration::ZERO),
-    };
-    assert_eq!(RecoveryFacts::default().findings(), []);
-    covered.extend(
-        all_wrong
-            .findings()
-            .iter()
-            .map(|finding| &finding.check().unwrap().code),
-    );
-    let confined = AccessFacts {
-        confined_keys: 1,
-        configured_default: crate::messages::master::DefaultAccess::None,
-        ..AccessFacts::default()
-    };
-    covered.insert(&confined.finding().unwrap().check().unwrap().code);
-    covered.insert(&lock_scope_finding(None).unwrap().check().unwrap().code);
-    assert_eq!(lock_scope_finding(Some(crate::locks::LockScope::Local)), None);
-    let erasure = ErasureFacts {
-        crowded: 1,
-        problems: vec!["a".to_owned()],
-    };
-    covered.extend(erasure.findings().iter().map(|finding| &finding.check().unwrap().code));
-    assert_eq!(ErasureFacts::default().findings(), []);
-    let facts = MasterFacts {
+        access: AccessFacts {
+            confined_keys: 1,
+            configured_default: crate::messages::master::DefaultAccess::None,
+            ..AccessFacts::default()
+        },
+        lacks_lock_scope: true,
+        crowded_stripes: 1,
+        erasure_problems: vec!["a".to_owned()],
         wrong_clocks: vec![("c1".to_owned(), "40 days ahead".to_owned())],
         are_clients_suspended: true,
         lacks_first_backup: true,
@@ -226,8 +211,9 @@ fn each_fault_has_its_finding_and_no_other() {
         chunks_in_one_rack: 1,
         uncounted_losses: vec!["a".to_owned()],
         configured_masters: 3,
+        ..MasterFacts::default()
     };
-    let found = facts.findings(&healthy(3));
+    let found = findings(&healthy(3), facts, &Thresholds::default(), |_| Duration::ZERO);
     let worker = found.iter().find(|finding| finding.code == "WORKER_FAILING").unwrap();
     assert_eq!(worker.summary, "1 background worker failing on m1: repair");
     assert!(worker.details[0].len() <= crate::limits::HEALTH_TEXT_BYTES_MAX);
@@ -256,7 +242,7 @@ fn each_fault_has_its_finding_and_no_other() {
 }
 
 /// Selects one list of the observations.
-type Observed = fn(&mut Observations) -> &mut Subjects;
+type Observed = fn(&mut MasterFacts) -> &mut Subjects;
 
 /// The findings that follow from observations, with their exit codes.
 const OBSERVED: &[(&str, u8, Observed)] = &[
@@ -268,7 +254,7 @@ const OBSERVED: &[(&str, u8, Observed)] = &[
 
 #[test]
 fn each_observation_has_a_finding_that_names_its_subject() {
-    let observing = |observations: &Observations| {
+    let observing = |observations: MasterFacts| {
         let mut overview = healthy(3);
         overview.findings = findings(&overview, observations, &Thresholds::default(), |_| {
             Duration::from_secs(60)
@@ -276,15 +262,15 @@ fn each_observation_has_a_finding_that_names_its_subject() {
         overview
     };
     for (code, exit_code, list) in OBSERVED {
-        let mut observations = Observations::default();
+        let mut observations = MasterFacts::default();
         list(&mut observations).push(("x at h:1".into(), "why".into()));
-        let overview = observing(&observations);
+        let overview = observing(observations);
         assert_eq!((codes(&overview), overview.exit_code()), (vec![*code], *exit_code));
         assert!(overview.findings[0].summary.ends_with("x at h:1"));
     }
-    let replaced = observing(&Observations {
+    let replaced = observing(MasterFacts {
         retired: vec![("c1".into(), ServerId(1))],
-        ..Observations::default()
+        ..MasterFacts::default()
     });
     assert_eq!(codes(&replaced), ["SWITCHED_OFF"]);
     assert!(

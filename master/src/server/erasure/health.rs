@@ -1,7 +1,7 @@
 //! Checks whether the policies fit the cluster: for the health checks, and before a drain.
 
 use gabion_protocol::error::{Action, ErrorCode, WireError};
-use gabion_protocol::health::ErasureFacts;
+use gabion_protocol::health::MasterFacts;
 use gabion_protocol::limits::ERASURE_POLICIES_MAX;
 use gabion_protocol::messages::master::{ErasurePolicy, ServerInfo};
 use gabion_protocol::process::monotonic;
@@ -13,12 +13,12 @@ use gabion_state::policies;
 use gabion_state::read;
 
 impl Master {
-    /// Returns the facts for the health checks. A master that does not lead has none.
-    pub(in crate::server) async fn erasure_facts(&self) -> Result<ErasureFacts, WireError> {
+    /// Adds the facts for the health checks. A master that does not lead has none.
+    pub(in crate::server) async fn add_erasure_facts(&self, facts: &mut MasterFacts) -> Result<(), WireError> {
         if self.epoch().is_none() {
-            return Ok(ErasureFacts::default());
+            return Ok(());
         }
-        let mut problems = self.memory.encodings.rejections(monotonic());
+        facts.erasure_problems = self.memory.encodings.rejections(monotonic());
         let all = self.read_stale(|view| policies::page::<ErasurePolicy>(view, None, ERASURE_POLICIES_MAX));
         let mut unfit = all.await?;
         if !unfit.is_empty() {
@@ -31,10 +31,10 @@ impl Master {
             let scheme = policy.scheme;
             let line =
                 format!("a policy with the scheme {scheme} needs more chunkservers or racks; see `gabion ec status`");
-            problems.extend(path.map(|_| line));
+            facts.erasure_problems.extend(path.map(|_| line));
         }
-        let crowded = self.memory.replica_counts.last().crowded_stripes;
-        Ok(ErasureFacts { crowded, problems })
+        facts.crowded_stripes = self.memory.replica_counts.last().crowded_stripes;
+        Ok(())
     }
 
     /// Refuses to drain `server` if its shards could only go to racks that hold enough of their stripes already.

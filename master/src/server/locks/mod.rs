@@ -5,11 +5,9 @@
 //! | `requests` | answers the holders: grants, recalls and waiting |
 //! | `eviction` | ends holders that have fallen silent |
 //! | `admin` | lists and evicts holders for operators |
-//! | `scope` | the setting `cluster.locks` |
 //! | `memory` | the silence of each holder, recalls, and who waits for what |
 
 mod admin;
 pub(super) mod eviction;
 pub(super) mod memory;
 mod requests;
-mod scope;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use gabion_protocol::config::Span;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::health::{
-    self, BackgroundWork, Finding, FleetSummary, MasterDisk, MasterFacts, Observations, Overview, checks,
+    self, BackgroundWork, Finding, FleetSummary, MasterDisk, MasterFacts, Overview, checks,
 };
 use gabion_protocol::ids::{MasterId, ServerId, Timeline};
 use gabion_protocol::messages::master::{Defaults, Health, Severity};
@@ -19,6 +19,7 @@ use crate::server::shared::{Master, defaults, read_many};
 use crate::server::workers::health::memory::{KeptOverview, RepairPace};
 use crate::server::workers::health::replica_counts::ReplicaCounts;
 use crate::server_rows::ServerRows;
+use crate::settings::ClusterState;
 use gabion_plan::events::{covers, days_left};
 use gabion_plan::search::REPLICATIONS_MAX;
 use gabion_raft::PeerLevel;
@@ -64,14 +65,13 @@ impl Stored {
             log: events::health_log(rows)?,
         })
     }
+}
 
-    /// Returns the names and numbers of the retired chunkservers that no operator has removed.
-    fn retired(&self) -> Vec<(String, ServerId)> {
-        let is_removed = |id| matches!(self.servers.conditions.get(id), Some(Condition::Removing { .. }));
-        let servers = self.servers.list.iter();
-        let retired = servers.filter(|(id, row)| row.retired && !is_removed(id));
-        retired.map(|(id, row)| (row.name.clone(), *id)).collect()
-    }
+/// Returns the names and numbers of the retired chunkservers that no operator has removed.
+fn retired(servers: &ServerRows) -> Vec<(String, ServerId)> {
+    let is_removed = |id| matches!(servers.conditions.get(id), Some(Condition::Removing { .. }));
+    let retired = servers.list.iter().filter(|(id, row)| row.retired && !is_removed(id));
+    retired.map(|(id, row)| (row.name.clone(), *id)).collect()
 }
 
 /// Answers the followers that ask this master for its overview. Runs for ever.
@@ -175,16 +175,9 @@ impl Master {
         }
         self.add_servers(&mut overview, &stored, &counts).await;
         self.add_repair_pace(&mut overview, &stored.log);
-        let mut others = self
-            .master_facts(&overview, &counts, &stored.log)
-            .await?
-            .findings(&overview);
-        others.extend(self.recovery_facts().await?.findings());
-        others.extend(self.access_facts().await?.finding());
-        others.extend(self.lock_scope_finding().await?);
-        others.extend(self.erasure_facts().await?.findings());
-        others.extend(self.path_findings(&overview).await?);
-        self.add_findings(&mut overview, &stored, others);
+        let facts = self.master_facts(&overview, &counts, &stored).await?;
+        let of_paths = self.path_findings(&overview).await?;
+        self.add_findings(&mut overview, &stored.log, facts, of_paths);
         Ok((overview, stored.log))
     }
 
@@ -270,13 +263,22 @@ impl Master {
         &self,
         overview: &Overview,
         counts: &ReplicaCounts,
-        log: &HealthLog,
+        Stored { log, servers, .. }: &Stored,
     ) -> Result<MasterFacts, WireError> {
         let (mut facts, grace_max) = (MasterFacts::default(), self.settings().health.grace_max.0);
         facts.are_clients_suspended = self.read_stale(|view| keys::are_clients_suspended(view)).await?;
         facts.orphaned_keys = self.orphaned_keys().await?;
         facts.failing_workers = self.memory.worker_failures.failing(grace_max, monotonic());
         facts.configured_masters = self.configured_masters(overview);
+        facts.access = self.access_facts().await?;
+        let cluster = self.read_stale(|view| ClusterState::read(view)).await?;
+        facts.lacks_lock_scope = cluster.is_some_and(|cluster| cluster.chosen_locks().is_none());
+        facts.retired = retired(servers);
+        // A server that is about to get its number back must not be proposed for removal.
+        facts.retired.retain(|(_, server)| !self.processes().is_returning(*server, monotonic()));
+        self.add_address_facts(overview, &mut facts);
+        self.add_recovery_facts(&mut facts).await?;
+        self.add_erasure_facts(&mut facts).await?;
         if overview.is_from_leader() {
             facts.unencrypted = self.unencrypted_servers(log).await?;
             facts.lacks_first_backup = self.lacks_first_backup().await?;
@@ -320,17 +322,10 @@ impl Master {
         losses
     }
 
-    /// Adds the findings of the overview itself, and the `others`. Each is as old as this master has seen it, or as an earlier
+    /// Adds the findings of the overview and of `facts`, and the `others`. Each is as old as this master has seen it, or as an earlier
     /// leader has logged it.
-    fn add_findings(&self, overview: &mut Overview, stored: &Stored, others: Vec<Finding>) {
-        // A server that is about to get its number back must not be proposed for removal.
-        let mut retired = stored.retired();
-        retired.retain(|(_, server)| !self.processes().is_returning(*server, monotonic()));
-        let observations = Observations {
-            retired,
-            ..self.observations(overview)
-        };
-        let (log, thresholds) = (&stored.log, self.settings().health.thresholds());
+    fn add_findings(&self, overview: &mut Overview, log: &HealthLog, facts: MasterFacts, others: Vec<Finding>) {
+        let (is_restore_open, thresholds) = (facts.is_restore_open, self.settings().health.thresholds());
         let (mut since, now) = (self.memory.health.since.lock(), monotonic());
         let before = std::mem::take(&mut *since);
         let mut age = |code: &str| {
@@ -342,9 +337,9 @@ impl Master {
                 .map_or(0, |open| overview.now.0.saturating_sub(open.since.0));
             now.saturating_sub(began).max(Duration::from_millis(logged))
         };
-        let mut findings = health::findings(overview, &observations, &thresholds, &mut age);
+        let mut findings = health::findings(overview, facts, &thresholds, &mut age);
         // Chunks that the masters do not know are expected after a restore.
-        if others.iter().any(|finding| finding.code == checks::RESTORE_OPEN.code) {
+        if is_restore_open {
             findings.retain(|finding| finding.code != checks::CHUNKS_FORGOTTEN.code);
         }
         // A master that only the leader cannot reach is reported as a broken link.

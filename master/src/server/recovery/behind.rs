@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use gabion_protocol::error::{ErrorCause, WireError};
 use gabion_protocol::health::checks::MASTERS_BEHIND;
-use gabion_protocol::health::{RecoveryFacts, describe_overruled};
+use gabion_protocol::health::{MasterFacts, describe_overruled};
 use gabion_protocol::ids::Timeline;
 use gabion_protocol::messages::master::{Call, ChunkserverCall, Query};
 
@@ -76,15 +76,12 @@ impl Master {
         .await
     }
 
-    /// Returns what the health checks need to know about backups and restores.
-    pub(in crate::server) async fn recovery_facts(&self) -> Result<RecoveryFacts, WireError> {
-        let is_restore_open = self.read_stale(|view| restored::is_open(view)).await?;
-        let backup_age = self.backup_age().await?;
+    /// Adds what the health checks need to know about backups and restores.
+    pub(in crate::server) async fn add_recovery_facts(&self, facts: &mut MasterFacts) -> Result<(), WireError> {
         let limit = self.settings().health.backup_age.0;
-        Ok(RecoveryFacts {
-            overruled: self.overruled(),
-            is_restore_open,
-            overdue_backup: backup_age.filter(|age| !limit.is_zero() && *age > limit),
-        })
+        facts.overruled = self.overruled();
+        facts.is_restore_open = self.read_stale(|view| restored::is_open(view)).await?;
+        facts.overdue_backup = self.backup_age().await?.filter(|age| !limit.is_zero() && *age > limit);
+        Ok(())
     }
 }

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::frame::Kind;
-use gabion_protocol::health::{Observations, Overview};
+use gabion_protocol::health::{MasterFacts, Overview};
 use gabion_protocol::hello::{PeerInfo, Target};
 use gabion_protocol::ids::{MasterId, ServerId, Timeline};
 use gabion_protocol::keys::Role;
@@ -319,9 +319,9 @@ impl Master {
         String::from_iter(running.map(|(id, _)| format!("; m{id} is running, but does not answer at its Raft port")))
     }
 
-    /// Returns what the probes and the refused registrations add to `overview`.
-    pub(in crate::server) fn observations(&self, overview: &Overview) -> Observations {
-        let refused = self.processes().refusals(monotonic());
+    /// Adds the results of the probes, and the refused registrations.
+    pub(in crate::server) fn add_address_facts(&self, overview: &Overview, facts: &mut MasterFacts) {
+        facts.refused = self.processes().refusals(monotonic());
         let probes = self.memory.probes.lock();
         let alive = overview
             .servers
@@ -334,12 +334,8 @@ impl Master {
             let history = history?;
             Some((subject(&name, &history.address), history.failure.clone()?))
         });
-        Observations {
-            unreachable: unreachable.collect(),
-            refused,
-            split_masters: probes.split_masters.clone(),
-            unused_masters: probes.unused_masters.clone(),
-            ..Observations::default()
-        }
+        facts.unreachable = unreachable.collect();
+        facts.split_masters.clone_from(&probes.split_masters);
+        facts.unused_masters.clone_from(&probes.unused_masters);
     }
 }
