@@ -100,7 +100,7 @@ pub mod terminal;
 #[cfg(test)]
 mod tests;
 
-pub use api::admin::{CompactionStatus, Operator, ScrubStarted, StoredExtent};
+pub use api::admin::{Operator, ScrubStarted, StoredExtent};
 #[doc(hidden)]
 pub use api::buffered;
 pub use api::builder::ClientBuilder;
@@ -132,11 +132,12 @@ pub use gabion_protocol::error::Tried;
 pub use gabion_protocol::keys::{Identity, KeyFile, KeyFileError, Role};
 pub use gabion_protocol::messages::master::{
     AttributeChange, AttributeFilter, AttributeUpdate, Attributes, AuditAction, AuditEntry, AuditGap, AuditPage,
-    AuditQuery, AuditRecord, Capacity, ChangeOptions, ConnectionKind, DefaultAccess, Defaults, Entry, EntryKind,
-    Extent, FileVersion, Health, KeptIn, KeyChange, KeyInfo, KeyList, KeyPage, KeyPlan, KeyQuery, KeyUse, ListedKey,
-    Load, LockEnd, MasterInfo, Metadata, MetadataPage, OwnRights, Page, Period, Precondition, QuotaChange, QuotaLimits,
-    QuotaReport, QuotaUse, Replica, ScheduleInfo, ScheduleRule, ServerInfo, SnapshotDetails, SnapshotInfo, SourceRange,
-    Status, TrashAfter, TrashCause, TrashEntry, TrashId, TrashLoss, TrashOrigin, TrashPage, TrashRef, TrashTotals, TreeProgress,
+    AuditQuery, AuditRecord, Capacity, ChangeOptions, CompactionStatus, ConnectionKind, DefaultAccess, Defaults, Entry,
+    EntryKind, Extent, FileVersion, Health, KeptIn, KeyChange, KeyInfo, KeyList, KeyPage, KeyPlan, KeyQuery, KeyUse,
+    ListedKey, Load, LockEnd, MasterInfo, Metadata, MetadataPage, Overview, OverviewDetails, OverviewParts, OwnRights,
+    Page, Period, Precondition, QuotaChange, QuotaLimits, QuotaReport, QuotaUse, Replica, ScheduleInfo, ScheduleRule,
+    ServerInfo, SnapshotDetails, SnapshotInfo, SourceRange, TrashAfter, TrashCause, TrashEntry, TrashId, TrashLoss,
+    TrashOrigin, TrashPage, TrashRef, TrashTotals, TreeProgress,
 };
 pub use gabion_protocol::path::PathError;
 pub use gabion_protocol::permissions::NewMode;

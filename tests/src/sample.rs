@@ -229,11 +229,9 @@ pub fn settle(cluster: &Cluster) {
     let is_compacted = || cluster.stat("/changed/log").is_some_and(|log| log.children < PIECES);
     until("little pieces lie together", DEADLINE, || {
         match cluster.query(&Query::Merges) {
-            Ok(Response::Merges {
-                done,
-                under_way,
-                waiting,
-            }) => (under_way + waiting == 0 && (done > 0 || is_compacted())).then_some(()),
+            Ok(Response::Merges(merges)) => {
+                (merges.under_way + merges.waiting == 0 && (merges.done > 0 || is_compacted())).then_some(())
+            }
             other => panic!("{other:?}"),
         }
     });

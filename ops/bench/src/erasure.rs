@@ -154,7 +154,7 @@ impl Run<'_> {
         let servers = self.client.operator().status().await?.servers;
         let files = servers
             .iter()
-            .flat_map(|server| WalkDir::new(self.nodes.dir.join(&server.name)));
+            .flat_map(|server| WalkDir::new(self.nodes.dir.join(&server.info.name)));
         // A file may be deleted at any moment.
         Ok(files
             .filter_map(|file| Some(512 * file.ok()?.metadata().ok()?.blocks()))
@@ -299,7 +299,7 @@ impl Run<'_> {
     /// Keeps `peak` at the most by which a chunkserver's resident memory has grown. Returns only if it cannot begin.
     async fn watch_memory(&self, peak: &mut u64) -> anyhow::Error {
         let names: Vec<String> = match self.client.operator().status().await {
-            Ok(status) => status.servers.into_iter().map(|server| server.name).collect(),
+            Ok(status) => status.servers.into_iter().map(|server| server.info.name).collect(),
             Err(error) => return error.into(),
         };
         // A server that has been killed has no memory to count.

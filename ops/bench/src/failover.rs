@@ -198,7 +198,7 @@ async fn victim(client: &Client, arguments: &Failover, round: usize) -> Result<S
         Victim::Chunkserver => {
             let servers = &status.servers;
             ensure!(!servers.is_empty(), "no chunkserver is registered");
-            Ok(servers[round % servers.len()].name.clone())
+            Ok(servers[round % servers.len()].info.name.clone())
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use gabion_client::{Client, FsPath};
+use gabion_client::{Client, FsPath, Operator, OverviewDetails, OverviewParts};
 use gabion_protocol::ServerId;
 use gabion_protocol::messages::master::{AdminStateChange, ChunkProblem, Health, ServerInfo};
 
@@ -38,7 +38,7 @@ impl<'a> Victim<'a> {
         let (_, mut stored) = client.locate_stored(path).await?;
         stored.retain(|stored| counts_parity || stored.extent.length > 0);
         let mut victims = Vec::new();
-        for ServerInfo { server: id, name, .. } in client.operator().status().await?.servers {
+        for ServerInfo { server: id, name, .. } in client.operator().status().await?.server_infos().cloned() {
             let extents = stored.iter().map(|stored| &stored.extent);
             let held = extents.filter(|extent| extent.replicas.iter().any(|replica| replica.server == id));
             victims.push(Self {
@@ -71,21 +71,26 @@ impl<'a> Victim<'a> {
     /// Waits until the masters count the server as lost.
     pub(crate) async fn until_lost(&self) -> Result<()> {
         let is_lost = |info: &ServerInfo| info.server == self.id && info.health == Health::Lost;
-        let is_noticed = async || Ok(self.client.operator().status().await?.servers.iter().any(is_lost));
+        let is_noticed = async || Ok(self.client.operator().status().await?.server_infos().any(is_lost));
         WORK.until("the killed chunkserver counts as lost", is_noticed).await
     }
 }
 
+/// Returns the state of repair and compaction.
+pub(crate) async fn work(operator: &Operator) -> Result<OverviewDetails> {
+    Ok(operator.status_with(OverviewParts::default().work(true)).await?.details)
+}
+
 /// Waits until the masters order the first copy, and returns that time.
 pub(crate) async fn repair_begun(client: &Client) -> Result<Instant> {
-    let has_begun = async || Ok(client.operator().replicas_in_progress().await? > 0);
+    let has_begun = async || Ok(work(&client.operator()).await?.copying > 0);
     WORK.until("the repair begins", has_begun).await?;
     Ok(Instant::now())
 }
 
 /// Waits until every chunk has all its replicas.
 pub(crate) async fn repair_ended(client: &Client) -> Result<()> {
-    let has_ended = async || Ok(client.operator().replicas_in_progress().await? == 0 && all_there(client).await?);
+    let has_ended = async || Ok(work(&client.operator()).await?.copying == 0 && all_there(client).await?);
     WORK.until("the repair ends", has_ended).await
 }
 
@@ -114,9 +119,9 @@ pub(crate) async fn without_surplus(client: &Client, path: &FsPath, replicas: us
 pub(crate) async fn healthy(client: &Client) -> Result<()> {
     let is_healthy = async || {
         let status = client.operator().status().await?;
-        let mut followers = status.masters.iter().filter(|master| Some(master.id) != status.leader);
+        let mut followers = status.master_infos().filter(|master| Some(master.id) != status.leader);
         let have_log = followers.all(|master| master.matched >= Some(status.last_log.saturating_sub(100)));
-        Ok(have_log && status.servers.iter().all(|server| server.health == Health::Alive))
+        Ok(have_log && status.server_infos().all(|server| server.health == Health::Alive))
     };
     RECOVERY.until("all nodes have recovered", is_healthy).await
 }

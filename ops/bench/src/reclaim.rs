@@ -65,7 +65,7 @@ const PATIENCE: Duration = Duration::from_secs(3600);
 /// Returns the number of chunks that files hold, and the number of replicas on the servers.
 async fn held(client: &Client) -> Result<(u64, u64)> {
     let status = client.operator().status().await?;
-    let replicas = status.servers.iter().map(|server| server.load.chunks).sum();
+    let replicas = status.server_infos().map(|server| server.load.chunks).sum();
     Ok((status.copies.iter().sum(), replicas))
 }
 

@@ -198,8 +198,7 @@ async fn awaited(cluster: &Cluster, running: &[(Pid, Node<'_>)]) -> Option<Strin
             // The leader may remember a heartbeat from before the start.
             Kind::Chunkserver => {
                 status
-                    .servers
-                    .iter()
+                    .server_infos()
                     .any(|server| server.name == node.name && server.beat_age_ms.is_some())
                     && connect(node, "listen").await.is_some()
             }

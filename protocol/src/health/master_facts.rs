@@ -167,11 +167,19 @@ impl MasterFacts {
             (&SERVER_REFUSED, ("chunkserver", "refused"), self.refused),
             (&MASTERS_SPLIT, ("master", "in a separate cluster"), self.split_masters),
             (&MASTER_UNUSED, ("master", "outside the cluster"), self.unused_masters),
-            (&DISK_NOT_ENCRYPTED, ("server", "without confirmed disk encryption"), self.unencrypted),
+            (
+                &DISK_NOT_ENCRYPTED,
+                ("server", "without confirmed disk encryption"),
+                self.unencrypted,
+            ),
             (&CLOCK_WRONG, ("clock", "wrong"), self.wrong_clocks),
             (&DISK_SLOW, ("disk", "slow"), self.slow_disks),
             (&LIMIT_NEAR, ("limit", "nearly reached"), self.full_tables),
-            (&WORKER_FAILING, ("background worker", failing.as_str()), self.failing_workers),
+            (
+                &WORKER_FAILING,
+                ("background worker", failing.as_str()),
+                self.failing_workers,
+            ),
         ] {
             found.extend(about(check, words, subjects, detail));
         }

@@ -241,10 +241,10 @@ fn each_fault_has_its_finding_and_no_other() {
     assert_eq!(covered, CHECKS.iter().map(|check| &check.code).collect());
 }
 
-/// Selects one list of the observations.
+/// Selects one list of subjects.
 type Observed = fn(&mut MasterFacts) -> &mut Subjects;
 
-/// The findings that follow from observations, with their exit codes.
+/// The findings that follow from probes and registrations, with their exit codes.
 const OBSERVED: &[(&str, u8, Observed)] = &[
     ("ADDRESS_UNREACHABLE", 5, |o| &mut o.unreachable),
     ("SERVER_REFUSED", 8, |o| &mut o.refused),
@@ -254,17 +254,15 @@ const OBSERVED: &[(&str, u8, Observed)] = &[
 
 #[test]
 fn each_observation_has_a_finding_that_names_its_subject() {
-    let observing = |observations: MasterFacts| {
+    let observing = |facts: MasterFacts| {
         let mut overview = healthy(3);
-        overview.findings = findings(&overview, observations, &Thresholds::default(), |_| {
-            Duration::from_secs(60)
-        });
+        overview.findings = findings(&overview, facts, &Thresholds::default(), |_| Duration::from_secs(60));
         overview
     };
     for (code, exit_code, list) in OBSERVED {
-        let mut observations = MasterFacts::default();
-        list(&mut observations).push(("x at h:1".into(), "why".into()));
-        let overview = observing(observations);
+        let mut facts = MasterFacts::default();
+        list(&mut facts).push(("x at h:1".into(), "why".into()));
+        let overview = observing(facts);
         assert_eq!((codes(&overview), overview.exit_code()), (vec![*code], *exit_code));
         assert!(overview.findings[0].summary.ends_with("x at h:1"));
     }

@@ -1,6 +1,7 @@
 //! Whatever exists on the wire only for release 0.4.0. The next release deletes all of it.
 
 pub mod commands;
+pub mod overview;
 pub mod polls;
 pub mod removed_directories;
 pub(crate) mod requests;

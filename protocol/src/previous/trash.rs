@@ -55,7 +55,10 @@ mod tests {
             user: Some("u".to_owned()),
             uid: Some(4),
             operation: 5,
-            original: Some(FileVersion { ino: Ino(6), generation: 7 }),
+            original: Some(FileVersion {
+                ino: Ino(6),
+                generation: 7,
+            }),
             lived_ms: Some(8),
         };
         assert_eq!(encode(&origin), [2, 2, 3, 0, 1, 1, b'u', 1, 4, 5, 1, 6, 7, 1, 8]);
@@ -69,7 +72,10 @@ mod tests {
         };
         assert_eq!(encode(&loss), [1, b'/', 1, 2, 6, 8, 5]);
         let entry = |origin| TrashEntry {
-            id: TrashId { ino: Ino(9), removed: 3 },
+            id: TrashId {
+                ino: Ino(9),
+                removed: 3,
+            },
             path: FsPath::root(),
             entry: Entry::directory("d".to_owned(), Ino(9), 0),
             removed_ms: 1,

@@ -28,4 +28,4 @@ pub use port::HttpPort;
 pub use port::respond_in_memory;
 pub use probe::probe;
 pub use settings::HttpSettings;
-pub use source::{ClusterDetails, ClusterSource, Source, Subject};
+pub use source::{ClusterSource, Source, Subject};

@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 use gabion_http::Acceptor;
 use gabion_protocol::health::growth::Growth;
 use gabion_protocol::health::{self, Check, HealthRecord, Overview, Severity};
+use gabion_protocol::messages::master::OverviewParts;
 use gabion_protocol::{ErrorCode, WireError};
 use http_body_util::Full;
 use hyper::body::Bytes;
@@ -129,11 +130,12 @@ impl Site {
         // Only the leader exports the cluster's metrics, so that no sum counts them several times.
         if let Ok(Subject::Cluster(cluster)) = self.subject()
             && cluster.is_leading()
-            && let Ok(overview) = in_time(cluster.overview()).await
+            && let Ok(overview) = in_time(cluster.overview(OverviewParts::default())).await
             && overview.is_from_leader()
         {
             metrics::cluster::measure(&mut scrape, &overview);
-            if let Ok(details) = in_time(cluster.details()).await {
+            let parts = OverviewParts::default().monitoring(true);
+            if let Ok(Overview { details, .. }) = in_time(cluster.overview(parts)).await {
                 let help = "File data that can still be written with the default number of replicas, in bytes";
                 scrape
                     .gauge("gabion_writable_bytes", help)
@@ -151,7 +153,7 @@ impl Site {
 
     async fn health(&self, uri: &Uri) -> Response {
         let overview = match self.subject() {
-            Ok(Subject::Cluster(cluster)) => in_time(cluster.overview()).await,
+            Ok(Subject::Cluster(cluster)) => in_time(cluster.overview(OverviewParts::default())).await,
             Ok(Subject::Disks(_)) => {
                 return line(
                     StatusCode::NOT_FOUND,
@@ -195,18 +197,18 @@ async fn cluster_page(cluster: &dyn ClusterSource, uri: &Uri) -> Result<Option<P
     let steps: Vec<_> = uri.path().split('/').skip(1).collect();
     Ok(match steps[..] {
         [""] => {
-            let (overview, details, programs) =
-                tokio::try_join!(cluster.overview(), cluster.details(), cluster.programs())?;
+            let parts = OverviewParts::default().programs(true).space(true).monitoring(true);
+            let overview = cluster.overview(parts).await?;
             let events = cluster.events(EVENTS_FEW).await?;
-            Some(page::cluster(&overview, &details, &programs, &events, page_number(uri)))
+            Some(page::cluster(&overview, &events, page_number(uri)))
         }
         ["server", name] => {
-            let (overview, programs) = tokio::try_join!(cluster.overview(), cluster.programs())?;
-            page::server(&overview, &programs, name)
+            let overview = cluster.overview(OverviewParts::default().programs(true)).await?;
+            page::server(&overview, name)
         }
         ["events"] => Some(page::events(&cluster.events(EVENTS_MANY).await?)),
         ["help", code] => {
-            let overview = cluster.overview().await?;
+            let overview = cluster.overview(OverviewParts::default()).await?;
             Check::named(code).map(|check| page::help(check, &overview))
         }
         _ => None,

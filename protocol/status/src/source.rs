@@ -1,15 +1,9 @@
 //! What a server tells its HTTP port.
 
-use std::sync::Arc;
-use std::time::Duration;
-
 use futures_util::future::BoxFuture;
-use gabion_protocol::erasure::Scheme;
+use gabion_protocol::WireError;
 use gabion_protocol::health::{Event, Overview};
-use gabion_protocol::messages::master::mirrors::MirrorState;
-use gabion_protocol::messages::master::{Capacity, DiskInfo, ErasureSavings, Programs, SpaceBreakdown};
-use gabion_protocol::tls::TlsMode;
-use gabion_protocol::{StateTime, WireError};
+use gabion_protocol::messages::master::{DiskInfo, OverviewParts};
 
 use crate::metrics::Scrape;
 
@@ -43,40 +37,14 @@ pub enum Subject<'a> {
     Disks(Vec<DiskInfo>),
 }
 
-/// What the status page shows besides the overview. Released programs decode an [`Overview`], so it cannot grow.
-#[derive(Debug, Clone, Default)]
-pub struct ClusterDetails {
-    /// The space for new files with the default number of replicas.
-    pub capacity: Capacity,
-    /// The age of the last backup; `None` if the cluster was never backed up.
-    pub backup_age: Option<Duration>,
-    /// The TLS mode.
-    pub tls: TlsMode,
-    /// The scheme of each erasure-coding policy.
-    pub schemes: Vec<Scheme>,
-    /// What erasure coding saves.
-    pub savings: ErasureSavings,
-    /// The ends of mirrors.
-    pub mirrors: Vec<MirrorState>,
-    /// What fills the disks; `None` until the first count has ended.
-    pub breakdown: Option<SpaceBreakdown>,
-    /// The bytes in use, once a day, the oldest first.
-    pub usage_history: Vec<(StateTime, u64)>,
-}
-
 /// What a master knows of the cluster.
 pub trait ClusterSource: std::fmt::Debug + Send + Sync {
     /// Returns whether this master leads, with a majority behind it.
     fn is_leading(&self) -> bool;
 
-    /// Returns the leader's overview, or this master's own if no leader answers. Fails if it cannot read its state.
-    fn overview(&self) -> BoxFuture<'_, Result<Arc<Overview>, WireError>>;
-
-    /// Returns the details as this master knows them. Fails if it cannot read its state.
-    fn details(&self) -> BoxFuture<'_, Result<ClusterDetails, WireError>>;
-
-    /// Returns the programs that the servers run. Fails if it cannot read its state.
-    fn programs(&self) -> BoxFuture<'_, Result<Programs, WireError>>;
+    /// Returns the leader's overview, or this master's own if no leader answers. The `parts` are always this master's own. Fails if
+    /// it cannot read its state.
+    fn overview(&self, parts: OverviewParts) -> BoxFuture<'_, Result<Overview, WireError>>;
 
     /// Returns the newest `count` events, the oldest first. Fails if it cannot read its state.
     fn events(&self, count: u32) -> BoxFuture<'_, Result<Vec<Event>, WireError>>;

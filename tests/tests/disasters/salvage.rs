@@ -219,7 +219,7 @@ fn hints_survive_repair_and_compaction_and_a_silent_chunkserver_is_reported() {
     // Only the hint of the compacted chunk has this name.
     operate(&cluster, "mv /log /rotated");
     until("the log is compacted", DEADLINE, || {
-        matches!(cluster.query(&Query::Merges), Ok(Response::Merges { done: 1.., .. })).then_some(())
+        matches!(cluster.query(&Query::Merges), Ok(Response::Merges(merges)) if merges.done > 0).then_some(())
     });
     let compacted = read(&cluster, "/rotated");
     restore(&mut cluster, false);

@@ -19,11 +19,7 @@ const FEW: u64 = 24;
 /// Large chunks made by this leader, under way, and files that wait.
 fn merges(cluster: &Cluster) -> (u64, u64, u64) {
     match cluster.query(&Query::Merges) {
-        Ok(Response::Merges {
-            done,
-            under_way,
-            waiting,
-        }) => (done, under_way, waiting),
+        Ok(Response::Merges(merges)) => (merges.done, merges.under_way, merges.waiting),
         other => panic!("{other:?}"),
     }
 }

@@ -110,7 +110,9 @@ pub(super) async fn list(context: &Context, list: ChunkList) -> Result<(), Failu
         return output.flush();
     }
     let servers = context.operator.status().await?.servers;
-    let names = servers.into_iter().map(|server| (server.server.0, server.name));
+    let names = servers
+        .into_iter()
+        .map(|server| (server.info.server.0, server.info.name));
     output.table(&table(&chunks, &names.collect(), list.printing.bytes))?;
     if let Some(files) = files.filter(|_| !chunks.is_empty()) {
         output.line("\nAffected files (listed once their chunkservers are lost, not while they are only suspect):")?;

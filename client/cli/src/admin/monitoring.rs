@@ -10,7 +10,7 @@ use std::path::Path;
 
 use gabion_client::terminal::{Failure, text};
 use gabion_protocol::http_port;
-use gabion_protocol::messages::master::Status;
+use gabion_protocol::messages::master::Overview;
 use serde_json::{Value, json};
 
 use crate::args::admin::monitoring::Monitoring;
@@ -53,12 +53,12 @@ pub(super) async fn run(context: &Context, args: Monitoring) -> Result<(), Failu
 }
 
 /// Returns all servers in the form of Prometheus' discovery by file.
-fn targets(status: &Status, args: &Monitoring) -> Result<Value, Failure> {
-    let masters = status.masters.iter().map(|master| {
+fn targets(status: &Overview, args: &Monitoring) -> Result<Value, Failure> {
+    let masters = status.master_infos().map(|master| {
         let address = http_address(&master.client_address, args.master_port);
         ("master", format!("m{}", master.id), address)
     });
-    let chunkservers = status.servers.iter().map(|server| {
+    let chunkservers = status.server_infos().map(|server| {
         let address = http_address(&server.address, args.chunkserver_port);
         ("chunkserver", server.name.clone(), address)
     });

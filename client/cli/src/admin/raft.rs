@@ -1,7 +1,7 @@
 //! `gabion admin raft`: the Raft group of the masters.
 
 use gabion_client::terminal::{Columns, Failure, Table, or_dash};
-use gabion_protocol::messages::master::Status;
+use gabion_protocol::messages::master::{Overview, OverviewParts};
 use gabion_protocol::{ErrorCode, MasterId};
 use serde::Serialize;
 
@@ -37,8 +37,8 @@ struct RaftMember {
 pub(super) async fn record(context: &Context) -> Result<RaftRecord, Failure> {
     let status = context.operator.status().await?;
     // All are asked at once: a silent master must not delay the others.
-    let asked = status.masters.iter().map(|master| async {
-        let own = context.operator.status_of(master.id).await;
+    let asked = status.master_infos().map(|master| async {
+        let own = context.operator.status_of(master.id, OverviewParts::default()).await;
         let error = own.as_ref().err().map(ToString::to_string);
         let own = own.ok();
         RaftMember {
@@ -90,8 +90,7 @@ pub(crate) async fn add(context: &Context, add: RaftAdd) -> Result<(), Failure> 
     let status = context.operator.status().await?;
     // An interrupted attempt leaves a learner, and must be repeatable.
     if status
-        .masters
-        .iter()
+        .master_infos()
         .any(|master| master.id.0 == add.id && master.voter)
     {
         return Err(Failure::code(
@@ -134,11 +133,11 @@ pub(crate) async fn remove(context: &Context, remove: RaftRemove) -> Result<(), 
     Ok(())
 }
 
-fn require_member(status: &Status, id: u64) -> Result<(), Failure> {
-    if status.masters.iter().any(|master| master.id.0 == id) {
+fn require_member(status: &Overview, id: u64) -> Result<(), Failure> {
+    if status.master_infos().any(|master| master.id.0 == id) {
         return Ok(());
     }
-    let known: Vec<_> = status.masters.iter().map(|master| format!("m{}", master.id)).collect();
+    let known: Vec<_> = status.master_infos().map(|master| format!("m{}", master.id)).collect();
     Err(Failure::code(
         ErrorCode::NotFound,
         format!("there is no master m{id}"),
@@ -147,8 +146,8 @@ fn require_member(status: &Status, id: u64) -> Result<(), Failure> {
 }
 
 /// Describes what a change does to the number of voters.
-fn votes(status: &Status, added: usize, removed: Option<u64>) -> String {
-    let voters = status.masters.iter().filter(|master| master.voter);
+fn votes(status: &Overview, added: usize, removed: Option<u64>) -> String {
+    let voters = status.master_infos().filter(|master| master.voter);
     let now = voters.clone().count();
     let then = added + voters.filter(|master| Some(master.id.0) != removed).count();
     let spare = then.saturating_sub(1) / 2;
@@ -176,7 +175,7 @@ pub(crate) async fn snapshot(context: &Context) -> Result<(), Failure> {
 
 #[cfg(test)]
 mod tests {
-    use gabion_protocol::messages::master::MasterInfo;
+    use gabion_protocol::messages::master::{MasterInfo, Status};
     use gabion_protocol::{ClusterId, StateTime};
 
     use super::*;
@@ -209,6 +208,7 @@ mod tests {
             under_replicated: 0,
             damaged: 0,
         };
+        let status = Overview::from_status(status, 0);
         assert_eq!(
             votes(&status, 0, Some(1)),
             "      voters: 3 now, 2 after the change (enough to tolerate the failure of 0)"

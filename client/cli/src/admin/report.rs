@@ -11,7 +11,7 @@ use gabion_client::terminal::failure::PARTIAL;
 use gabion_client::terminal::{Failure, Format, text};
 use gabion_protocol::health::HealthRecord;
 use gabion_protocol::limits::EVENTS_PAGE;
-use gabion_protocol::messages::master::Programs;
+use gabion_protocol::messages::master::OverviewParts;
 use gabion_protocol::process::wall_ms;
 use serde::Serialize;
 use serde_json::Value;
@@ -64,7 +64,6 @@ pub(super) async fn run(context: &Context) -> Result<(), Failure> {
 async fn collect(context: &Context) -> Result<Report, Failure> {
     let operator = &context.operator;
     let overview = operator.overview().await?;
-    let programs: Programs = operator.programs().await.unwrap_or_default();
     let mut report = Report {
         made_at: text::rfc3339(wall_ms()),
         version: env!("CARGO_PKG_VERSION"),
@@ -80,8 +79,10 @@ async fn collect(context: &Context) -> Result<Report, Failure> {
     ];
     // Each master's own view shows where they disagree, and lists the chunkservers even without a leader.
     for master in &overview.masters {
-        let own = operator.status_of(master.info.id).err_into();
-        let own = own.map_ok(|own| status::StatusRecord::new(&own, &programs));
+        let own = operator
+            .status_of(master.info.id, OverviewParts::default().programs(true))
+            .err_into();
+        let own = own.map_ok(|own| status::StatusRecord::new(&own));
         sections.push(section(&format!("status_of_m{}", master.info.id), own));
     }
     let of_leader = [

@@ -21,7 +21,7 @@ pub(crate) async fn start(context: &Context, arguments: ScrubStart) -> Result<()
     if let Some(path) = &arguments.path {
         return read_again(context, path).await;
     }
-    let known = context.operator.status().await?.servers;
+    let known = Vec::from_iter(context.operator.status().await?.server_infos().cloned());
     let servers = arguments.server.iter().map(|wanted| find(&known, wanted));
     let servers: Vec<_> = servers.collect::<Result<_, _>>()?;
     let started = context.operator.start_scrub(&servers).await?;

@@ -5,10 +5,9 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use gabion_client::CompactionStatus;
 use gabion_client::terminal::{Column, Columns, Failure, Format, Output, Table, ago, or_dash, text};
-use gabion_protocol::health::{self, Finding, FindingRecord, Overview, assess_status};
-use gabion_protocol::messages::master::{MasterInfo, Program, Programs, ServerInfo, ServerInventory, Status};
+use gabion_protocol::health::{self, Finding, FindingRecord, Overview};
+use gabion_protocol::messages::master::{MasterInfo, OverviewParts, Program, ServerInfo, ServerInventory};
 use gabion_protocol::output::note;
-use gabion_protocol::process::wall_ms;
 use gabion_protocol::text::rough_span;
 use gabion_protocol::{ErrorCode, MasterId};
 use rustix::termios::isatty;
@@ -114,7 +113,7 @@ struct ServerRecord {
 }
 
 impl MasterRecord {
-    pub(super) fn new(master: &MasterInfo, status: &Status) -> Self {
+    pub(super) fn new(master: &MasterInfo, status: &Overview) -> Self {
         let role = match status.leader {
             Some(leader) if leader == master.id => "leader",
             _ if !master.voter => "learner",
@@ -154,12 +153,13 @@ impl ServerRecord {
 }
 
 impl StatusRecord {
-    pub(super) fn new(status: &Status, programs: &Programs) -> Self {
+    pub(super) fn new(status: &Overview) -> Self {
+        let programs = &status.details.programs;
         let master = |info: &MasterInfo| WithProgram::new(MasterRecord::new(info, status), programs.of_master(info.id));
         let server = |info: &ServerInfo| WithProgram::new(ServerRecord::new(info), programs.of_server(info.server));
         Self {
             cluster: status.cluster.to_string(),
-            answered_by: status.answered_by.0,
+            answered_by: status.made_by.0,
             leader: status.leader.map(|leader| leader.0),
             term: status.term,
             last_log: status.last_log,
@@ -169,12 +169,12 @@ impl StatusRecord {
             level: status.level,
             files: status.files,
             directories: status.directories,
-            bytes: status.bytes,
+            bytes: status.file_bytes,
             chunks_by_copies: status.copies.clone(),
-            under_replicated: status.under_replicated,
-            damaged: status.damaged,
-            masters: status.masters.iter().map(master).collect(),
-            servers: status.servers.iter().map(server).collect(),
+            under_replicated: status.chunks.under_replicated,
+            damaged: status.chunks.damaged,
+            masters: status.master_infos().map(master).collect(),
+            servers: status.server_infos().map(server).collect(),
         }
     }
 }
@@ -215,29 +215,18 @@ pub(crate) async fn run(context: &Context, arguments: args::Status) -> Result<()
     }
 }
 
-/// The status, and what other queries add to it.
+/// What the command shows.
 struct Asked {
-    status: Status,
-    /// Number of replicas that are being made.
-    copying: u64,
-    merges: CompactionStatus,
-    inventories: Vec<ServerInventory>,
+    /// The current overview.
+    status: Overview,
+    /// The overview with all findings, which may be a second older.
     overview: Overview,
-    programs: Programs,
+    inventories: Vec<ServerInventory>,
 }
 
 /// Asks for all that is shown, except for the `overview` if the caller has one.
 async fn ask_status(context: &Context, overview: Option<Overview>) -> Result<Asked, gabion_client::Error> {
     let operator = &context.operator;
-    let (status, copying) = match tokio::join!(operator.status(), operator.replicas_in_progress()) {
-        // A confined key may read the status, but not the repairs.
-        (status, Err(error)) if error.code() == ErrorCode::WrongRole => (status?, 0),
-        (status, copying) => (status?, copying?),
-    };
-    // A confined key may not read this either.
-    let merges = operator.compaction_status().await.unwrap_or_default();
-    // For operators only; other users see the rest.
-    let inventories = operator.inventories().await.unwrap_or_default();
     let overview = async {
         match overview {
             Some(overview) => Ok(overview),
@@ -245,14 +234,14 @@ async fn ask_status(context: &Context, overview: Option<Overview>) -> Result<Ask
         }
     };
     // Both wait for masters that hang, so they run concurrently.
-    let (overview, programs) = tokio::join!(overview, operator.programs());
+    let parts = OverviewParts::default().programs(true).work(true);
+    let (status, overview) = tokio::join!(operator.status_with(parts), overview);
+    let status = status?;
+    // Only operators get these two. Other users see the rest.
     Ok(Asked {
-        overview: overview.unwrap_or_else(|_| assess_status(status.clone(), wall_ms())),
+        inventories: operator.inventories().await.unwrap_or_default(),
+        overview: overview.unwrap_or_else(|_| status.clone()),
         status,
-        copying,
-        merges,
-        inventories,
-        programs: programs.unwrap_or_default(),
     })
 }
 
@@ -262,14 +251,15 @@ pub(super) async fn record(context: &Context) -> Result<serde_json::Value, Failu
 }
 
 fn full_record(asked: &Asked) -> FullStatusRecord<'_> {
+    let details = &asked.status.details;
     let stopped = asked.inventories.iter().filter(|server| server.stopped);
     let silent = asked.overview.masters.iter().filter(|master| master.silent.is_some());
     FullStatusRecord {
-        status: StatusRecord::new(&asked.status, &asked.programs),
-        copies_in_progress: asked.copying,
-        merges_done: asked.merges.done,
-        merges_in_progress: asked.merges.under_way,
-        merges_waiting: asked.merges.waiting,
+        status: StatusRecord::new(&asked.status),
+        copies_in_progress: details.copying,
+        merges_done: details.compaction.done,
+        merges_in_progress: details.compaction.under_way,
+        merges_waiting: details.compaction.waiting,
         servers_stopped: stopped.count() as u64,
         copies_forgotten: asked.inventories.iter().map(|server| server.forgotten).sum(),
         masters_silent: silent.map(|master| master.info.id.0).collect(),
@@ -282,23 +272,19 @@ fn show_status(output: &mut Output, arguments: &args::Status, asked: &Asked) -> 
     match arguments.printing.output {
         format @ (Format::Json | Format::Jsonl) => output.object(format, &full_record(asked)),
         Format::Table => {
-            let tables = render(
-                &asked.status,
-                &asked.overview,
-                &asked.programs,
-                arguments.printing.bytes,
-            );
+            let details = &asked.status.details;
+            let tables = render(&asked.status, &asked.overview, arguments.printing.bytes);
             output.bytes(tables.as_bytes())?;
-            if asked.status.damaged > 0 {
-                let replicas = text::count(asked.status.damaged, "replica");
+            if asked.status.chunks.damaged > 0 {
+                let replicas = text::count(asked.status.chunks.damaged, "replica");
                 output.line(&format!("\ndamage    {replicas} reported damaged"))?;
             }
-            if asked.copying > 0 {
-                let copies = text::count(asked.copying, "replica");
+            if details.copying > 0 {
+                let copies = text::count(details.copying, "replica");
                 output.line(&format!("\nrepair    {copies} being copied"))?;
             }
-            if asked.merges != CompactionStatus::default() {
-                output.line(&format!("\ncompaction  {}", merges(asked.merges)))?;
+            if details.compaction != CompactionStatus::default() {
+                output.line(&format!("\ncompaction  {}", merges(details.compaction)))?;
             }
             Ok(())
         }
@@ -315,7 +301,7 @@ fn merges(merges: CompactionStatus) -> String {
 }
 
 /// Formats the status for a terminal.
-fn render(status: &Status, overview: &Overview, programs: &Programs, exact: bool) -> String {
+fn render(status: &Overview, overview: &Overview, exact: bool) -> String {
     let leader = status
         .leader
         .map_or_else(|| "none".to_owned(), |leader| format!("m{leader}"));
@@ -330,16 +316,19 @@ fn render(status: &Status, overview: &Overview, programs: &Programs, exact: bool
             .map_or_else(|| "none yet".to_owned(), |index| index.to_string()),
         contents(status, exact),
         health(overview),
-        masters(status, overview, programs, exact),
-        servers(status, programs, exact),
+        masters(status, overview, exact),
+        servers(status, exact),
         copies(status).map_or_else(String::new, |table| format!("\n{table}")),
     )
 }
 
-fn contents(status: &Status, exact: bool) -> String {
+fn contents(status: &Overview, exact: bool) -> String {
     let files = text::count(status.files, "file");
     let directories = text::count(status.directories, "directory");
-    format!("{files} in {directories}, {}", text::size_or_bytes(status.bytes, exact))
+    format!(
+        "{files} in {directories}, {}",
+        text::size_or_bytes(status.file_bytes, exact)
+    )
 }
 
 /// Returns the health in a word, and a line for each finding.
@@ -352,12 +341,13 @@ fn health(overview: &Overview) -> String {
     lines.join("\n          ")
 }
 
-fn masters(status: &Status, overview: &Overview, programs: &Programs, exact: bool) -> Table {
+fn masters(status: &Overview, overview: &Overview, exact: bool) -> Table {
+    let programs = &status.details.programs;
     let disk_free = |master: &MasterRecord| {
         let known = overview.masters.iter().find(|known| known.info.id.0 == master.id)?;
         Some(text::size_or_bytes(known.disk.as_ref()?.bytes_free, exact))
     };
-    let records = Vec::from_iter(status.masters.iter().map(|master| MasterRecord::new(master, status)));
+    let records = Vec::from_iter(status.master_infos().map(|master| MasterRecord::new(master, status)));
     Columns::of(&records)
         .words("master", |master| format!("m{}", master.id))
         .words("role", |master| master.role)
@@ -371,8 +361,9 @@ fn masters(status: &Status, overview: &Overview, programs: &Programs, exact: boo
         .table()
 }
 
-fn servers(status: &Status, programs: &Programs, exact: bool) -> Table {
-    Columns::of(&status.servers)
+fn servers(status: &Overview, exact: bool) -> Table {
+    let (programs, servers) = (&status.details.programs, Vec::from_iter(status.server_infos()));
+    Columns::of(&servers)
         .names("server", |server| &server.name)
         .words("health", |server| health_name(server.health))
         .numbers("last heartbeat", |server| ago(server.beat_age_ms))
@@ -407,7 +398,7 @@ fn uptime(program: Option<&Program>) -> String {
 }
 
 /// Returns a table of the numbers of chunks by their replicas, if there are chunks.
-fn copies(status: &Status) -> Option<Table> {
+fn copies(status: &Overview) -> Option<Table> {
     let mut table = Table::new(&[Column::Numbers("live replicas"), Column::Numbers("chunks")]);
     for (number, chunks) in status.copies.iter().enumerate().filter(|(_, chunks)| **chunks > 0) {
         table.row([number.to_string(), chunks.to_string()]);
@@ -417,7 +408,8 @@ fn copies(status: &Status) -> Option<Table> {
 
 #[cfg(test)]
 mod tests {
-    use gabion_protocol::messages::master::{Health, Load, ServerProgram};
+    use gabion_protocol::health::assess_status;
+    use gabion_protocol::messages::master::{Health, Load, Programs, ServerProgram, Status};
     use gabion_protocol::{ClusterId, ServerId, StateTime};
 
     use super::*;
@@ -467,14 +459,15 @@ mod tests {
         }
     }
 
-    /// The programs in the middle of an upgrade.
-    fn programs() -> Programs {
+    /// The overview in the middle of an upgrade.
+    fn upgrading() -> Overview {
         let new = |seconds: u64| Program {
             level: 3,
             version: Some("0.2.0".to_owned()),
             uptime_ms: Some(seconds * 1000),
         };
-        Programs {
+        let mut overview = assess_status(status_of_three(), 0);
+        overview.details.programs = Programs {
             is_from_leader: true,
             masters: vec![(MasterId(1), Program::from_level(2)), (MasterId(2), new(40))],
             servers: vec![ServerProgram {
@@ -483,7 +476,8 @@ mod tests {
                 program: Some(new(9 * 86_400)),
                 is_silent: false,
             }],
-        }
+        };
+        overview
     }
 
     #[test]
@@ -509,20 +503,12 @@ LIVE REPLICAS  CHUNKS
             2       2
             3      18
 ";
-        assert_eq!(
-            render(
-                &status_of_three(),
-                &assess_status(status_of_three(), 0),
-                &programs(),
-                false
-            ),
-            expected
-        );
+        assert_eq!(render(&upgrading(), &upgrading(), false), expected);
     }
 
     #[test]
     fn json_has_the_same_facts() {
-        let json = serde_json::to_value(StatusRecord::new(&status_of_three(), &programs())).unwrap();
+        let json = serde_json::to_value(StatusRecord::new(&upgrading())).unwrap();
         assert_eq!(json["masters"][0]["lag"], 2);
         assert_eq!(json["servers"][1]["health"], "lost");
         assert_eq!(json["chunks_by_copies"][3], 18);

@@ -1,7 +1,9 @@
 //! `gabion du` and `gabion df`: show how space is used. Both read totals that the masters have, without a walk.
 
 use gabion_client::terminal::{Columns, Failure, Table, Tally, print, text};
-use gabion_protocol::messages::master::{Entry, ErasureSavings, Health, ServerInfo, SpaceByClass, Status, TrashTotals};
+use gabion_protocol::messages::master::{
+    Entry, ErasureSavings, Health, Overview, OverviewParts, ServerInfo, SpaceByClass, TrashTotals,
+};
 use gabion_protocol::{FsPath, StorageClass};
 use serde::Serialize;
 
@@ -104,7 +106,7 @@ impl Room {
     }
 
     /// Returns the space of all chunkservers. It is free only as far as files can be replicated into it, which is `usable` bytes.
-    fn of_cluster(status: &Status, usable: u64) -> Self {
+    fn of_cluster(status: &Overview, usable: u64) -> Self {
         let room = Self::of(counted(status));
         Self {
             bytes_free: room.bytes_free.min(usable),
@@ -169,15 +171,17 @@ struct ServerRoom {
 }
 
 /// Returns the chunkservers whose space can be used.
-fn counted(status: &Status) -> impl Iterator<Item = &ServerInfo> {
-    status.servers.iter().filter(|server| server.health != Health::Lost)
+fn counted(status: &Overview) -> impl Iterator<Item = &ServerInfo> {
+    status.server_infos().filter(|server| server.health != Health::Lost)
 }
 
 pub(crate) async fn space(context: &Context, space: Space) -> Result<(), Failure> {
-    let status = context.operator.status().await?;
+    let status = context
+        .operator
+        .status_with(OverviewParts::default().space(true))
+        .await?;
     let trash = context.client.trash_summary().await?.totals;
-    let reclaimable = context.operator.reclaimable().await?;
-    let savings = context.operator.erasure_savings().await?;
+    let (reclaimable, savings) = (status.details.reclaimable, status.details.savings);
     let defaults = context.client.defaults().await?;
     let capacity = context.client.capacity(defaults).await?;
     let room = Room::of_cluster(&status, capacity.bytes_free.saturating_mul(defaults.replicas.into()));
@@ -189,7 +193,7 @@ pub(crate) async fn space(context: &Context, space: Space) -> Result<(), Failure
     print_text(space.printing.output, &record, &shown(&record, &space))
 }
 
-fn record(status: &Status, room: Room, trash: TrashTotals, reclaimable_bytes: Option<u64>) -> SpaceRecord {
+fn record(status: &Overview, room: Room, trash: TrashTotals, reclaimable_bytes: Option<u64>) -> SpaceRecord {
     let server = |server: &ServerInfo| ServerRoom {
         server: server.server.0,
         name: server.name.clone(),
@@ -202,13 +206,13 @@ fn record(status: &Status, room: Room, trash: TrashTotals, reclaimable_bytes: Op
         servers_counted: counted(status).count(),
         files: status.files,
         directories: status.directories,
-        file_bytes: status.bytes,
+        file_bytes: status.file_bytes,
         trash_entries: trash.entries,
         trash_bytes: trash.bytes,
         reclaimable_bytes,
         erasure_coding: None,
         classes: Vec::new(),
-        servers: status.servers.iter().map(server).collect(),
+        servers: status.server_infos().map(server).collect(),
     }
 }
 
@@ -248,13 +252,13 @@ fn shown(record: &SpaceRecord, space: &Space) -> String {
 mod tests {
     use clap::Parser as _;
     use gabion_protocol::ids::{ClusterId, MasterId, ServerId, StateTime};
-    use gabion_protocol::messages::master::{EntryKind, Load};
+    use gabion_protocol::messages::master::{EntryKind, Load, Status};
 
     use super::*;
     use crate::args::{Arguments, Verb};
     use crate::records::tests::entry;
 
-    fn status() -> Status {
+    fn status() -> Overview {
         let server = |number: u32, health, free| ServerInfo {
             server: ServerId(number),
             name: format!("c{number}"),
@@ -269,7 +273,7 @@ mod tests {
                 ..Load::default()
             },
         };
-        Status {
+        let status = Status {
             cluster: ClusterId([1; 16]),
             answered_by: MasterId(1),
             leader: Some(MasterId(1)),
@@ -291,11 +295,12 @@ mod tests {
             copies: Vec::new(),
             under_replicated: 0,
             damaged: 0,
-        }
+        };
+        Overview::from_status(status, 0)
     }
 
     /// Shows a cluster in which all free space can be used.
-    fn shown(status: &Status, trash: TrashTotals, reclaimable: Option<u64>, space: &Space) -> String {
+    fn shown(status: &Overview, trash: TrashTotals, reclaimable: Option<u64>, space: &Space) -> String {
         super::shown(
             &record(status, Room::of_cluster(status, u64::MAX), trash, reclaimable),
             space,

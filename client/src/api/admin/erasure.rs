@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use gabion_protocol::erasure::Scheme;
 use gabion_protocol::messages::master::{
-    Admin, DirectoryPolicy, Entry, ErasureAnswer, ErasureRequest, ErasureSavings, ErasureUsage, Extent, LostStripe,
-    Query, Replica, Response, StripeInfo,
+    Admin, DirectoryPolicy, Entry, ErasureAnswer, ErasureRequest, ErasureUsage, Extent, LostStripe, Query, Replica,
+    Response, StripeInfo,
 };
 use gabion_protocol::{ChunkId, ErrorCode, FsPath, WireError};
 
@@ -140,16 +140,6 @@ impl Operator {
             .await;
         unpack!(answer, Response::Erasure(ErasureAnswer::Done) => ())
             .context(|| "cannot reattach the shards of encoded chunks")
-    }
-
-    /// Returns what erasure coding saves in the whole cluster.
-    ///
-    /// # Errors
-    /// Any error of reaching the masters ([`Error`]).
-    pub async fn erasure_savings(&self) -> Result<ErasureSavings, Error> {
-        let what = || "cannot determine how much space erasure coding saves";
-        let answer = self.state.masters.query(Query::ErasureSavings).await;
-        unpack!(answer, Response::ErasureSavings(savings) => savings).context(what)
     }
 
     /// Returns the stripe that `chunk` has, or of which it is a shard.

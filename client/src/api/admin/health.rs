@@ -2,27 +2,101 @@
 
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
+use futures_util::{FutureExt as _, StreamExt as _};
 use gabion_protocol::config::Span;
-use gabion_protocol::health::{EventPage, EventsFrom, Overview};
-use gabion_protocol::messages::master::{Admin, Call, Freshness, Response};
+use gabion_protocol::health::{EventPage, EventsFrom, Overview, assess_status};
+use gabion_protocol::messages::master::{
+    Admin, Call, Freshness, OverviewDetails, OverviewParts, Query, QueryFields, Response,
+};
+use gabion_protocol::process::wall_ms;
+use gabion_protocol::{MasterId, WireError, previous};
 
-use crate::base::error::{Context as _, unpack};
+use crate::base::error::{Context as _, unexpected_from_master, unpack};
 use crate::{Error, Operator};
 
 /// Longest wait for the leader's answer, before that of another master is taken: longer than an election.
 const LEADER_MAX: Duration = Duration::from_secs(4);
 
 impl Operator {
-    /// Returns the state of the cluster, with its findings. Without a leader it returns what the most advanced master that
-    /// answers knows itself; use [`Client::connect_lazily`](crate::Client::connect_lazily) to get that far.
+    /// Returns the leader's current overview. It needs no operator's key and runs only the simplest health checks. It lacks the
+    /// disks and the admin states of the servers, for which there is [`Self::overview`].
+    ///
+    /// # Errors
+    /// Any error of reaching the masters ([`Error`]). [`Self::status_of`] also works without a leader.
+    pub async fn status(&self) -> Result<Overview, Error> {
+        self.status_with(OverviewParts::default()).await
+    }
+
+    /// Returns what [`Self::status`] does, with those of the `parts` that the key may see.
+    ///
+    /// # Errors
+    /// As [`Self::status`].
+    pub async fn status_with(&self, parts: OverviewParts) -> Result<Overview, Error> {
+        let status = self.read_status(None, parts).await;
+        let status = status.context(|| "cannot read the cluster's status")?;
+        self.learn_masters(&status);
+        Ok(status)
+    }
+
+    /// Returns what [`Self::status_with`] does as `master` sees it, which may be out of date.
+    ///
+    /// # Errors
+    /// `ErrorCode::NotFound` if this client knows no such master, and any error of reaching it ([`Error`]).
+    pub async fn status_of(&self, master: MasterId, parts: OverviewParts) -> Result<Overview, Error> {
+        let status = self.read_status(Some(master), parts).await;
+        status.context(|| format!("cannot read the status of m{master}"))
+    }
+
+    /// Asks `master`, or else the leader.
+    async fn read_status(&self, master: Option<MasterId>, parts: OverviewParts) -> Result<Overview, WireError> {
+        let (masters, freshness) = (
+            &self.state.masters,
+            master.map_or(Freshness::Linearizable, |_| Freshness::Stale),
+        );
+        let ask = |call| match master {
+            Some(master) => masters.ask_one(master, call).boxed(),
+            None => masters.ask(call).boxed(),
+        };
+        let (query, fields) = (Query::Status, QueryFields::default().parts(parts.clone()));
+        let (status, details) = match ask(Call::Query {
+            query,
+            freshness,
+            fields,
+        })
+        .await?
+        {
+            Response::DetailedStatus(status, details) => (status, *details),
+            Response::Status(status) => {
+                let mut details = OverviewDetails::default();
+                for call in previous::overview::calls(&parts, freshness) {
+                    let answer = ask(call).await;
+                    previous::overview::add(&mut details, answer)?;
+                }
+                (status, details)
+            }
+            _ => return Err(unexpected_from_master()),
+        };
+        let overview = assess_status(*status, wall_ms());
+        Ok(Overview { details, ..overview })
+    }
+
+    /// Lets the caller address each of the masters, even one that has joined since the session was opened.
+    fn learn_masters(&self, overview: &Overview) {
+        let members = overview
+            .master_infos()
+            .map(|info| (info.id, info.client_address.clone()));
+        self.state.masters.learn(&Vec::from_iter(members));
+    }
+
+    /// Returns the overview with the findings of all health checks. It may be a second old. Without a leader it is what the most
+    /// advanced master that answers knows itself; use [`Client::connect_lazily`](crate::Client::connect_lazily) to get that far.
     ///
     /// # Errors
     /// `ErrorCode::WrongRole` without the key of an operator, and `ErrorCode::Unreachable` if no master answers.
     pub async fn overview(&self) -> Result<Overview, Error> {
         let overview = self.best_overview().await?;
         // Without a leader no session is opened, from which a client otherwise learns the masters.
-        self.learn_masters(overview.masters.iter().map(|master| &master.info));
+        self.learn_masters(&overview);
         Ok(overview)
     }
 

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use gabion_protocol::ids::MasterId;
-use gabion_protocol::messages::master::{Admin, MasterInfo, Query, Response, Status};
+use gabion_protocol::messages::master::{Admin, Overview, OverviewParts, Query, Response};
 
 use crate::base::error::{Context as _, unpack};
 use crate::{Error, ErrorCode, Operator};
@@ -13,15 +13,6 @@ use crate::{Error, ErrorCode, Operator};
 const SUCCESSOR_MAX: Duration = Duration::from_secs(2);
 
 impl Operator {
-    /// Returns an overview of the cluster as the master `master` sees it, which may be out of date.
-    ///
-    /// # Errors
-    /// `ErrorCode::NotFound` if this client knows no such master, and any error of reaching it ([`Error`]).
-    pub async fn status_of(&self, master: MasterId) -> Result<Status, Error> {
-        let answer = self.state.masters.query_one(master, Query::Status).await;
-        unpack!(answer, Response::Status(status) => *status).context(|| format!("cannot read the status of m{master}"))
-    }
-
     /// Adds the master `id`, which listens to masters at `raft_address` and to clients at `client_address`. It copies
     /// the state first and has a vote when this returns. With `replaces`, that master is removed in the same step.
     ///
@@ -44,11 +35,11 @@ impl Operator {
             client_address: client_address.into(),
             replaces,
         };
-        let is_done = |members: &[MasterInfo]| {
-            members
-                .iter()
+        let is_done = |status: &Overview| {
+            status
+                .master_infos()
                 .any(|new| new.id == id && new.voter && new.raft_address == raft_address)
-                && members.iter().all(|member| Some(member.id) != replaces)
+                && status.master_infos().all(|member| Some(member.id) != replaces)
         };
         self.change_members(request, &format!("cannot add master {id}"), is_done)
             .await
@@ -62,7 +53,7 @@ impl Operator {
     /// ([`Error`]).
     pub async fn remove_master(&self, id: MasterId) -> Result<(), Error> {
         let request = Admin::RemoveMaster { id };
-        let is_done = |members: &[MasterInfo]| members.iter().all(|member| member.id != id);
+        let is_done = |status: &Overview| status.master_infos().all(|member| member.id != id);
         self.change_members(request, &format!("cannot remove master {id}"), is_done)
             .await
     }
@@ -72,18 +63,18 @@ impl Operator {
         &self,
         request: Admin,
         what: &str,
-        is_done: impl Fn(&[MasterInfo]) -> bool,
+        is_done: impl Fn(&Overview) -> bool,
     ) -> Result<(), Error> {
         let before = self.status().await?;
         let result = self.request(request, what).await;
         let is_refused = result
             .as_ref()
             .is_err_and(|error| matches!(error.code(), ErrorCode::Exists | ErrorCode::NotFound));
-        if !is_refused || is_done(&before.masters) {
+        if !is_refused || is_done(&before) {
             return result;
         }
         let after = self.status().await?;
-        if is_done(&after.masters) { Ok(()) } else { result }
+        if is_done(&after) { Ok(()) } else { result }
     }
 
     /// Makes the master `to` the leader, or the most advanced follower if that is `None`.
@@ -103,15 +94,17 @@ impl Operator {
 
     /// Returns the voting follower with the longest log, preferably one that answers; `None` if there is no such follower.
     async fn successor(&self) -> Result<Option<MasterId>, Error> {
-        let Status {
-            mut masters,
-            answered_by,
-            ..
-        } = self.status().await?;
-        masters.retain(|master| master.voter && master.id != answered_by);
+        let status = self.status().await?;
+        let mut masters = Vec::from_iter(
+            status
+                .master_infos()
+                .filter(|master| master.voter && master.id != status.made_by),
+        );
         masters.sort_by_key(|master| Reverse(master.matched));
         for master in &masters {
-            if let Ok(Ok(_)) = tokio::time::timeout(SUCCESSOR_MAX, self.status_of(master.id)).await {
+            if let Ok(Ok(_)) =
+                tokio::time::timeout(SUCCESSOR_MAX, self.status_of(master.id, OverviewParts::default())).await
+            {
                 return Ok(Some(master.id));
             }
         }

@@ -28,9 +28,7 @@ use gabion_protocol::frame::Kind;
 use gabion_protocol::ids::{ChunkId, ReplicaNumber, ServerId};
 use gabion_protocol::messages::data;
 use gabion_protocol::messages::data::ReplicaCheck;
-use gabion_protocol::messages::master::{
-    Admin, ChunkProblem, Extent, Op, Query, Replica, Response, Status, UnhealthyChunk,
-};
+use gabion_protocol::messages::master::{Admin, ChunkProblem, Extent, Op, Query, Replica, Response, UnhealthyChunk};
 use gabion_protocol::{Action, ErrorCode, WireError};
 
 use crate::base::error::{Context as _, unexpected_from_chunkserver, unpack};
@@ -49,17 +47,6 @@ const LOOK: Duration = Duration::from_millis(700);
 /// Probes in a row that may stay unanswered. With [`LOOK`] and the default stall timeout, a hung chunkserver costs three
 /// seconds.
 const SILENT_PROBES: u32 = 2;
-
-/// The state of compaction: the masters have large chunks made of many small ones in the background.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct CompactionStatus {
-    /// Large chunks that have replaced small ones since this leader was elected.
-    pub done: u64,
-    /// Large chunks that are being made.
-    pub under_way: u64,
-    /// Files that may consist of small chunks and wait for a scan, counted up to a thousand.
-    pub waiting: u64,
-}
 
 /// The calls with which operators watch and change a cluster, from [`Client::operator`]. It is cheap to clone, and
 /// shares everything with its client.
@@ -86,24 +73,6 @@ impl Operator {
         &self.state.config
     }
 
-    /// Returns the status of the cluster, as the leader sees it.
-    ///
-    /// # Errors
-    /// Any error of reaching the masters ([`Error`]). [`Self::status_of`] also works without a leader.
-    pub async fn status(&self) -> Result<Status, Error> {
-        let answer = self.state.masters.query(Query::Status).await;
-        let status =
-            unpack!(answer, Response::Status(status) => *status).context(|| "cannot read the cluster's status")?;
-        self.learn_masters(&status.masters);
-        Ok(status)
-    }
-
-    /// Lets the caller address each of these masters, even one that has joined since the session was opened.
-    fn learn_masters<'a>(&self, masters: impl IntoIterator<Item = &'a crate::MasterInfo>) {
-        let members = masters.into_iter().map(|info| (info.id, info.client_address.clone()));
-        self.state.masters.learn(&Vec::from_iter(members));
-    }
-
     /// Sends a request whose reply contains nothing but success. An error begins with `what`.
     async fn request(&self, request: Admin, what: &str) -> Result<(), Error> {
         self.state.masters.admin(request).await.context(|| what).map(drop)
@@ -122,36 +91,6 @@ impl Operator {
         let query = Query::Troubled { trouble, after };
         let answer = self.state.masters.query(query).await;
         unpack!(answer, Response::ChunkPage { chunks, next } => (chunks, next)).context(|| "cannot list chunks")
-    }
-
-    /// Returns how many replicas are being made because others were lost.
-    ///
-    /// # Errors
-    /// Any error of reaching the masters ([`Error`]).
-    pub async fn replicas_in_progress(&self) -> Result<u64, Error> {
-        let answer = self.state.masters.query(Query::Repairs).await;
-        unpack!(answer, Response::Repairs { copying } => copying).context(|| "cannot read the repair status")
-    }
-
-    /// Returns the state of compaction.
-    ///
-    /// # Errors
-    /// Any error of reaching the masters ([`Error`]).
-    pub async fn compaction_status(&self) -> Result<CompactionStatus, Error> {
-        let answer = self.state.masters.query(Query::Merges).await;
-        unpack!(answer, Response::Merges { done, under_way, waiting } => CompactionStatus { done, under_way, waiting })
-            .context(|| "cannot read the compaction status")
-    }
-
-    /// Returns how many bytes will soon be free on the chunkservers, approximately: replicas of removed and replaced
-    /// files that are being deleted, or will be within a minute after their last reader.
-    ///
-    /// # Errors
-    /// Any error of reaching the masters ([`Error`]).
-    pub async fn reclaimable(&self) -> Result<u64, Error> {
-        let what = || "cannot determine how much space is being reclaimed";
-        let answer = self.state.masters.query(Query::Reclaimable).await;
-        unpack!(answer, Response::Reclaimable { bytes } => bytes).context(what)
     }
 
     /// Makes a chunkserver read its replica again from disk, and returns what it found.

@@ -5,7 +5,8 @@ use std::time::Duration;
 use gabion_protocol::ErrorCode;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, LIST_PAGE_MAX};
 use gabion_protocol::messages::master::{
-    EditAction, Entry, Op, Query, Response, TrashAfter, TrashEntry, TrashId, TrashLoss, TrashPage, TrashRef, VersionAction,
+    EditAction, Entry, Op, Query, Response, TrashAfter, TrashEntry, TrashId, TrashLoss, TrashPage, TrashRef,
+    VersionAction,
 };
 use gabion_protocol::{FsPath, Ino, previous};
 

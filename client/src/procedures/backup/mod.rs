@@ -15,7 +15,7 @@ use super::Control;
 use super::tree::lookup::find_or_nothing;
 use crate::api::admin::StateExport;
 use crate::local::blocking::on_disk_thread;
-use crate::{Client, Error, ErrorCode, FsPath, MasterId, Operator, Status};
+use crate::{Client, Error, ErrorCode, FsPath, MasterId, Operator, Overview};
 
 /// Parts of a file that are requested at a time.
 const PARTS_IN_FLIGHT: usize = 8;
@@ -158,8 +158,8 @@ fn is_of_one_master(failure: &Error) -> bool {
 
 /// Returns the masters in the order in which they are asked. The one that made the last backup comes first, because only its files
 /// are in the directory already. Then come the followers with the longest logs, which spares the leader.
-fn masters_in_order(status: &Status, last: Option<MasterId>) -> Vec<MasterId> {
-    let mut masters: Vec<_> = status.masters.iter().collect();
+fn masters_in_order(status: &Overview, last: Option<MasterId>) -> Vec<MasterId> {
+    let mut masters: Vec<_> = status.master_infos().collect();
     masters.sort_by_key(|master| {
         let id = Some(master.id);
         (id != last, id == status.leader, std::cmp::Reverse(master.matched))

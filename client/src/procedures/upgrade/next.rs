@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use gabion_protocol::health::Overview;
 use gabion_protocol::health::checks::{ADDRESS_UNREACHABLE, DISK_FAILED, STRIPES_CROWDED};
-use gabion_protocol::messages::master::{Program, Programs, ServerProgram};
+use gabion_protocol::messages::master::{OverviewParts, Program, Programs, ServerProgram};
 use gabion_protocol::{MasterId, text};
 
 use super::step::{self, Cluster, Release, Server, State, Step};
 use crate::procedures::{Action, Control, NextStep};
-use crate::{Error, Health, MasterInfo, Operator, ServerInfo, Status};
+use crate::{Error, Health, MasterInfo, Operator, ServerInfo};
 
 /// Time between two requests while a procedure waits for the cluster.
 pub(crate) const POLL: Duration = Duration::from_millis(250);
@@ -47,12 +47,11 @@ pub async fn next(operator: &Operator, wait: Duration, control: &Control) -> Res
 pub(crate) async fn observe(operator: &Operator, began: Instant) -> Result<(Cluster, Overview), Error> {
     let status = status_with_heartbeats_since(operator, began).await?;
     let states = status
-        .masters
-        .iter()
+        .master_infos()
         .map(|master| master_state(operator, master.id, &status));
     let states = join_all(states).await;
     // After the states: a master that was found ready has answered this request too.
-    let programs = operator.programs().await?;
+    let programs = super::status::programs(operator).await?;
     let overview = operator.overview().await?;
 
     let master = |(info, state): (&MasterInfo, State)| Server {
@@ -61,13 +60,13 @@ pub(crate) async fn observe(operator: &Operator, began: Instant) -> Result<(Clus
         release: programs.of_master(info.id).and_then(Release::of),
         state,
     };
-    let mut followers: Vec<_> = status.masters.iter().zip(states).map(master).collect();
-    let position = status.masters.iter().position(|info| info.id == status.answered_by);
+    let mut followers: Vec<_> = status.master_infos().zip(states).map(master).collect();
+    let position = status.master_infos().position(|info| info.id == status.made_by);
     let leader = match position {
         Some(position) => followers.remove(position),
         // The leader has just removed itself, and is about to step down.
         None => Server {
-            name: format!("m{}", status.answered_by),
+            name: format!("m{}", status.made_by),
             host: String::new(),
             release: None,
             state: State::Down,
@@ -91,7 +90,7 @@ pub(crate) async fn observe(operator: &Operator, began: Instant) -> Result<(Clus
 
 /// Returns the status, in which only chunkservers that have sent a heartbeat since `began` have a heartbeat age. The leader
 /// still lists a server as alive if it stopped a moment ago, for example because the operator has just restarted it.
-async fn status_with_heartbeats_since(operator: &Operator, began: Instant) -> Result<Status, Error> {
+async fn status_with_heartbeats_since(operator: &Operator, began: Instant) -> Result<Overview, Error> {
     loop {
         let waited = began.elapsed();
         let mut status = operator.status().await?;
@@ -101,8 +100,13 @@ async fn status_with_heartbeats_since(operator: &Operator, began: Instant) -> Re
                 .is_some_and(|age| Duration::from_millis(age) < waited)
         };
         let is_awaited = |server: &ServerInfo| server.health == Health::Alive && !is_heard(server);
-        if waited >= CATCH_UP_MAX || !status.servers.iter().any(is_awaited) {
-            for server in status.servers.iter_mut().filter(|server| !is_heard(server)) {
+        if waited >= CATCH_UP_MAX || !status.server_infos().any(is_awaited) {
+            for server in status
+                .servers
+                .iter_mut()
+                .map(|server| &mut server.info)
+                .filter(|server| !is_heard(server))
+            {
                 server.beat_age_ms = None;
             }
             return Ok(status);
@@ -124,12 +128,12 @@ fn is_counted_since_restarts(overview: &Overview, servers: &[ServerProgram]) -> 
 }
 
 /// Returns whether the master `id` follows the leader that gave `status`, and has applied as much of the log.
-async fn master_state(operator: &Operator, id: MasterId, status: &Status) -> State {
+async fn master_state(operator: &Operator, id: MasterId, status: &Overview) -> State {
     let mut state = State::Down;
     let asking = async {
-        while let Ok(own) = operator.status_of(id).await {
+        while let Ok(own) = operator.status_of(id, OverviewParts::default()).await {
             // The master that is about to replace this one may answer at the same address.
-            if own.answered_by == id && own.leader == Some(status.answered_by) && own.applied >= status.applied {
+            if own.made_by == id && own.leader == Some(status.made_by) && own.applied >= status.applied {
                 return State::Ready;
             }
             state = State::CatchingUp;
@@ -141,8 +145,8 @@ async fn master_state(operator: &Operator, id: MasterId, status: &Status) -> Sta
     answer.unwrap_or(state)
 }
 
-fn chunkserver(server: &ServerProgram, status: &Status, overview: &Overview) -> Server {
-    let info = status.servers.iter().find(|info| info.server == server.server);
+fn chunkserver(server: &ServerProgram, status: &Overview, overview: &Overview) -> Server {
+    let info = status.server_infos().find(|info| info.server == server.server);
     let finding = |code| overview.findings.iter().find(|finding| finding.code == code);
     let ignores_disks = finding(DISK_FAILED.code).is_some_and(|finding| finding.is_muted());
     // The masters report this only as a finding, whose subjects read `NAME at ADDRESS`.
@@ -238,7 +242,7 @@ fn warning(step: Step<'_>, overview: &Overview) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use gabion_protocol::health::{Finding, Severity};
-    use gabion_protocol::messages::master::{AdminState, ChunkGroup, Load};
+    use gabion_protocol::messages::master::{AdminState, ChunkGroup, Load, Status};
     use gabion_protocol::{ClusterId, ServerId, StateTime};
 
     use super::*;

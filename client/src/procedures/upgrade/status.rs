@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use gabion_protocol::hello::LEVEL_MAX;
-use gabion_protocol::messages::master::{MasterLevel, Program, Programs, ServerProgram, UpgradeStatus};
+use gabion_protocol::messages::master::{MasterLevel, OverviewParts, Program, Programs, ServerProgram, UpgradeStatus};
 use gabion_protocol::{MasterId, text};
 use serde::Serialize;
 
@@ -220,9 +220,14 @@ pub async fn plan_finish(operator: &Operator) -> Result<Status, Error> {
 
 async fn survey(operator: &Operator) -> Result<(Status, Programs), Error> {
     let status = operator.upgrade_status().await?;
-    let programs = operator.programs().await?;
-    let servers = chunkservers(programs.clone());
-    Ok((Status::new(&status, &servers), programs))
+    let programs = programs(operator).await?;
+    Ok((Status::new(&status, &programs.servers), programs))
+}
+
+/// Returns the programs that the servers run, as the leader knows them.
+pub(super) async fn programs(operator: &Operator) -> Result<Programs, Error> {
+    let status = operator.status_with(OverviewParts::default().programs(true)).await?;
+    Ok(status.details.programs)
 }
 
 /// Fails if a server is known to run an older release than the program `own`. Two releases can have the same feature level.
@@ -248,16 +253,6 @@ fn check_upgraded(status: &Status, programs: &Programs, own: &Program) -> Result
     );
     let help = "follow `gabion admin upgrade next`; to finish an upgrade to an older release, use the `gabion` of that release";
     Err(Error::refused(ErrorCode::Conflict, message, help))
-}
-
-/// Returns the chunkservers of `programs`. While the leader is old, a follower answers, and it may have just started. If it has not
-/// heard from a chunkserver yet, that does not mean that the server is silent.
-fn chunkservers(programs: Programs) -> Vec<ServerProgram> {
-    let mut servers = programs.servers;
-    for server in &mut servers {
-        server.is_silent &= programs.is_from_leader || server.program.is_some();
-    }
-    servers
 }
 
 #[cfg(test)]
@@ -300,25 +295,5 @@ mod tests {
         assert_eq!(check(program(6, "0.5.1"), program(6, "0.5.0")).unwrap(), "c1");
         assert_eq!(check(program(6, "0.5.1"), program(6, "0.5.1")), None);
         assert_eq!(check(program(7, "0.6.0"), program(7, "0.6.0")), None);
-    }
-
-    #[test]
-    fn only_the_leader_calls_a_chunkserver_silent_that_it_has_never_heard_from() {
-        let state = |is_from_leader| {
-            let servers = chunkservers(Programs {
-                is_from_leader,
-                masters: Vec::new(),
-                servers: vec![ServerProgram {
-                    server: ServerId(1),
-                    name: "c1".to_owned(),
-                    program: None,
-                    is_silent: true,
-                }],
-            });
-            let readiness = Readiness::of_server(&servers[0], 3);
-            (readiness.state, readiness.error)
-        };
-        assert_eq!(state(true), (State::Silent, Some("no heartbeats".to_owned())));
-        assert_eq!(state(false), (State::Unknown, None));
     }
 }

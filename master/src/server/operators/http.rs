@@ -2,23 +2,16 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use gabion_protocol::WireError;
 use gabion_protocol::health::{Event, EventsFrom, Overview};
-use gabion_protocol::limits::ERASURE_POLICIES_MAX;
-use gabion_protocol::messages::master::Programs;
+use gabion_protocol::messages::master::OverviewParts;
 use gabion_protocol::net::ConnectionLimiter;
 use gabion_status::metrics::{Scrape, measure_connections};
-use gabion_status::{ClusterDetails, ClusterSource, Source, Subject};
+use gabion_status::{ClusterSource, Source, Subject};
 
-use crate::server::shared::{Master, defaults};
-use gabion_state::key::ErasurePolicy;
-use gabion_state::{events, policies};
-
-/// Longest wait for a new count of the chunks while the status page is made.
-const COUNT_MAX: Duration = Duration::from_secs(1);
+use crate::server::shared::Master;
 
 /// A master as its HTTP port sees it.
 #[derive(Debug)]
@@ -87,32 +80,12 @@ impl ClusterSource for MasterSource {
         self.master.raft.is_established_leader()
     }
 
-    fn overview(&self) -> BoxFuture<'_, Result<Arc<Overview>, WireError>> {
-        Box::pin(self.master.overview())
-    }
-
-    fn details(&self) -> BoxFuture<'_, Result<ClusterDetails, WireError>> {
-        let master = &self.master;
+    fn overview(&self, parts: OverviewParts) -> BoxFuture<'_, Result<Overview, WireError>> {
         Box::pin(async move {
-            let policies = master.read_stale(|view| policies::page::<ErasurePolicy>(view, None, ERASURE_POLICIES_MAX));
-            let schemes = policies.await?.into_iter().map(|(_, policy)| policy.scheme).collect();
-            let layout = defaults(&master.settings().cluster_settings());
-            let (counts, (breakdown, _)) = tokio::join!(master.count_chunks(COUNT_MAX), master.space_breakdown(true));
-            Ok(ClusterDetails {
-                capacity: master.capacity(layout).await?,
-                mirrors: master.mirror_states().await?,
-                backup_age: master.backup_age().await?,
-                tls: master.tls.setting().mode,
-                schemes,
-                savings: counts.savings,
-                breakdown,
-                usage_history: master.read_stale(|view| events::usage_history(view)).await?,
-            })
+            let (overview, details) = tokio::try_join!(self.master.overview(), self.master.overview_details(parts))?;
+            let overview = Arc::unwrap_or_clone(overview);
+            Ok(Overview { details, ..overview })
         })
-    }
-
-    fn programs(&self) -> BoxFuture<'_, Result<Programs, WireError>> {
-        Box::pin(self.master.programs())
     }
 
     fn events(&self, count: u32) -> BoxFuture<'_, Result<Vec<Event>, WireError>> {

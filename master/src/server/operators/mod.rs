@@ -9,7 +9,7 @@
 //! | `settings` | the settings in effect, warnings about the configuration, and changes by operators |
 //! | `encryption` | which disks are encrypted |
 //! | `tls` | the cluster's TLS mode |
-//! | `overview`, `programs` | the overview of the cluster, on any master; the version of each server |
+//! | `overview`, `details`, `programs` | the overview of the cluster, on any master; its details; the version of each server |
 //! | `chunk`, `unhealthy_chunks` | reports on one chunk; lists chunks with too few, damaged or unreachable replicas |
 //! | `http` | readiness, metrics and the overview for the HTTP port |
 //! | `server_scans` | the scans of large chunkservers that `conditions` runs in the background |
@@ -18,6 +18,7 @@ pub(super) mod admin;
 pub(super) mod audit;
 pub(super) mod chunk;
 pub(super) mod conditions;
+pub(super) mod details;
 pub(super) mod encryption;
 pub(super) mod events;
 pub(super) mod http;

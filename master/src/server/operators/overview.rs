@@ -8,9 +8,7 @@ use std::time::Duration;
 
 use gabion_protocol::config::Span;
 use gabion_protocol::error::{ErrorCode, WireError};
-use gabion_protocol::health::{
-    self, BackgroundWork, Finding, FleetSummary, MasterDisk, MasterFacts, Overview, checks,
-};
+use gabion_protocol::health::{self, BackgroundWork, Finding, FleetSummary, MasterDisk, MasterFacts, Overview, checks};
 use gabion_protocol::ids::{MasterId, ServerId, Timeline};
 use gabion_protocol::messages::master::{Defaults, Health, Severity};
 use gabion_protocol::process::{monotonic, wall_ms};
@@ -275,7 +273,9 @@ impl Master {
         facts.lacks_lock_scope = cluster.is_some_and(|cluster| cluster.chosen_locks().is_none());
         facts.retired = retired(servers);
         // A server that is about to get its number back must not be proposed for removal.
-        facts.retired.retain(|(_, server)| !self.processes().is_returning(*server, monotonic()));
+        facts
+            .retired
+            .retain(|(_, server)| !self.processes().is_returning(*server, monotonic()));
         self.add_address_facts(overview, &mut facts);
         self.add_recovery_facts(&mut facts).await?;
         self.add_erasure_facts(&mut facts).await?;

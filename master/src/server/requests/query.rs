@@ -10,7 +10,7 @@ use gabion_protocol::keys::{Identity, Role, unhex};
 use gabion_protocol::limits::{LIST_PAGE_MAX, MESSAGE_BYTES_MAX};
 use gabion_protocol::messages::encode_onto;
 use gabion_protocol::messages::master::{
-    Freshness, MasterInfo, Page, Query, QueryFields, Response, SnapshotQuery, Status, TrashEntry,
+    Freshness, MasterInfo, OverviewParts, Page, Query, QueryFields, Response, SnapshotQuery, Status, TrashEntry,
 };
 use gabion_protocol::path::FsPath;
 
@@ -22,12 +22,10 @@ use crate::server::shares::lane::{Refused, micros};
 use crate::server::shares::ticket::{Ticket, overloaded};
 use crate::server::workers;
 use crate::server::workers::health::replica_counts::ReplicaCounts;
-use gabion_plan::search::REPLICATIONS_MAX;
 use gabion_raft::store::state_db::View;
 use gabion_raft::{MasterNode, Metrics};
 use gabion_state::access::keys;
 use gabion_state::read::{self, ReadError};
-use gabion_state::repair;
 use gabion_state::write_back::{conflicts, delegations};
 
 /// How long a request waits for a new count of replicas before it takes the previous one.
@@ -55,7 +53,7 @@ impl Master {
         peer: &PeerInfo,
         query: Query,
         freshness: Freshness,
-        QueryFields { base, lease, .. }: QueryFields,
+        QueryFields { base, lease, parts, .. }: QueryFields,
         dependencies: &Dependencies,
     ) -> Result<Response, WireError> {
         if let Query::LocateEach { paths, session } = query {
@@ -68,6 +66,9 @@ impl Master {
             Freshness::Linearizable if !is_local => self.view().await?,
             Freshness::Linearizable | Freshness::Stale => self.raft.stale_view().await,
         };
+        if query == Query::Status && parts != OverviewParts::default() {
+            return Box::pin(self.detailed_status(&peer.identity, view, parts)).await;
+        }
         if freshness == Freshness::Stale || !conflicts::reads_files(&query) {
             return self.answer(&peer.identity, view, query, freshness, base, None).await;
         }
@@ -110,11 +111,7 @@ impl Master {
         };
         let reads_many = matches!(
             query,
-            Query::List { .. }
-                | Query::Trash { .. }
-                | Query::TrashBelow { .. }
-                | Query::Snapshots { .. }
-                | Query::Repairs
+            Query::List { .. } | Query::Trash { .. } | Query::TrashBelow { .. } | Query::Snapshots { .. }
         );
         let read: Read = match query {
             Query::Stat { path } => at_path("find", path, |view, path| read::stat(view, path).map(Response::Entry)),
@@ -180,10 +177,6 @@ impl Master {
                 checked.map_err(|error| refused("access is not allowed", error))?;
                 Ok(Response::Done)
             }),
-            Query::Repairs => Box::new(|view| {
-                let copying = repair::replications(view, REPLICATIONS_MAX)?.len() as u64;
-                Ok(Response::Repairs { copying })
-            }),
             Query::Locate {
                 path,
                 ino,
@@ -205,6 +198,7 @@ impl Master {
                 let counts = self.replica_counts(asker).await;
                 return Ok(Response::Status(Box::new(self.status_with(&counts).await?)));
             }
+            Query::Repairs => return self.copying().await.map(|copying| Response::Repairs { copying }),
             Query::Reclaimable => {
                 let bytes = self.replica_counts(asker).await.reclaimable;
                 return Ok(Response::Reclaimable { bytes });
@@ -221,7 +215,7 @@ impl Master {
             Query::ServerPlan { server } => return self.server_plan(view, server).await,
             Query::ServerEstimate { server } => return self.server_estimate(view, server).await,
             Query::Troubled { trouble, after } => return self.troubled(view, trouble, after).await,
-            Query::Merges => return workers::compaction::counts(self, view).await,
+            Query::Merges => return workers::compaction::counts(self).await.map(Response::Merges),
             Query::BalancePlan => return workers::balance::preview::answer(self, view).await,
         };
         match reads_many {
@@ -312,6 +306,25 @@ impl Master {
     async fn replica_counts(&self, asker: &Identity) -> Arc<ReplicaCounts> {
         let waits = asker.role == Role::Operator || self.memory.replica_counts.expected_duration() <= QUICK_COUNT;
         self.count_chunks(if waits { COUNT_WAIT } else { Duration::ZERO }).await
+    }
+
+    /// Returns the status, and those of the `parts` that `asker` may see.
+    async fn detailed_status(
+        &self,
+        asker: &Identity,
+        view: View,
+        mut parts: OverviewParts,
+    ) -> Result<Response, WireError> {
+        let view = self.confine(asker, view).await?;
+        read::rights::check_query(&view, &Query::Status)
+            .map_err(|error| refused("cannot inspect the cluster", error))?;
+        parts.work &= read::rights::check_query(&view, &Query::Repairs).is_ok();
+        parts.programs &= asker.role == Role::Operator;
+        parts.monitoring &= asker.role == Role::Operator;
+        let counts = self.replica_counts(asker).await;
+        let details = self.overview_details(parts).await?;
+        let status = self.status_with(&counts).await?;
+        Ok(Response::DetailedStatus(Box::new(status), Box::new(details)))
     }
 
     /// Returns the status of the cluster with these counts of its chunks.

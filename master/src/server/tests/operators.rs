@@ -22,6 +22,52 @@ async fn status(peer: &mut Peer) -> Status {
     }
 }
 
+/// The masters also answer the separate requests of 0.4.0, so both ways to collect the details can be compared.
+#[gabion_simulated_kernel::test]
+async fn the_details_are_filtered_for_the_key_and_equal_those_of_the_previous_release() {
+    let cluster = Cluster::of(1);
+    let _masters = cluster.start().await;
+    let parts = OverviewParts::default().programs(true).work(true).space(true);
+    for role in [Role::Operator, Role::Client] {
+        let mut peer = cluster.peer(role, "ann");
+        status(&mut peer).await;
+        let mut ask = async |parts| {
+            let (query, freshness) = (Query::Status, Freshness::Linearizable);
+            let fields = QueryFields::default().parts(parts);
+            match peer
+                .ask(&Call::Query {
+                    query,
+                    freshness,
+                    fields,
+                })
+                .await
+                .unwrap()
+            {
+                Response::DetailedStatus(_, details) => *details,
+                other => panic!("{other:?}"),
+            }
+        };
+        let mut details = ask(parts.clone()).await;
+        let monitoring = ask(OverviewParts::default().monitoring(true)).await;
+        assert_eq!(details.programs.masters.len(), usize::from(role == Role::Operator));
+        assert!(role == Role::Operator || monitoring == OverviewDetails::default());
+
+        let mut previous = OverviewDetails::default();
+        for call in gabion_protocol::previous::overview::calls(&parts, Freshness::Linearizable) {
+            gabion_protocol::previous::overview::add(&mut previous, peer.ask(&call).await).unwrap();
+        }
+        for (_, program) in details
+            .programs
+            .masters
+            .iter_mut()
+            .chain(&mut previous.programs.masters)
+        {
+            program.uptime_ms = None;
+        }
+        assert_eq!(details, previous);
+    }
+}
+
 #[gabion_simulated_kernel::test]
 async fn only_operators_run_the_cluster_and_only_the_leader_obeys() {
     let cluster = Cluster::of(3);

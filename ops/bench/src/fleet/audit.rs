@@ -90,6 +90,7 @@ pub(super) async fn wait_until_settled(cluster: &Cluster) -> Result<()> {
     let ledger = &cluster.simulator.ledger;
     let is_whole = async || Ok(ledger.lock().with_fewer_than(3) == 0);
     POLL.until("every chunk has three replicas", is_whole).await?;
-    let is_idle = async || Ok(cluster.operator.replicas_in_progress().await? == 0 && !ledger.lock().has_surplus());
+    let is_idle =
+        async || Ok(crate::faults::work(&cluster.operator).await?.copying == 0 && !ledger.lock().has_surplus());
     POLL.until("no replicas are copied or dropped", is_idle).await
 }

@@ -95,7 +95,10 @@ impl<'a> Verifier<'a> {
                 return false;
             }
         };
-        let lost = servers.iter().filter(|info| info.health == Health::Lost);
+        let lost = servers
+            .iter()
+            .map(|server| &server.info)
+            .filter(|info| info.health == Health::Lost);
         let lost: HashSet<ServerId> = lost.map(|info| info.server).collect();
         let is_lost = lost.contains(&server);
         *known = Some((Instant::now(), lost));

@@ -110,8 +110,7 @@ pub async fn run(client: &Client, wait: Duration, format: Format, quiet: bool) -
     let deadline = Instant::now() + wait;
     // All masters are queried at the same time, so that one that does not answer takes no time from the others.
     let asked = status
-        .masters
-        .iter()
+        .master_infos()
         .map(|master| ask(client, master.id, &master.client_address, index, deadline));
     let answers = Answers::new(index, join_all(asked).await);
     print(format, &answers, &answers.masters, || answers.table())?;

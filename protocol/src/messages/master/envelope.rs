@@ -46,6 +46,8 @@ tagged_fields! {
         3 => ignores_paths: bool,
         /// Asks for leases on the directories that a [`Query::Metadata`] reads. The answer may then be `Response::Leased`.
         7 => lease: Option<SubscriptionId>,
+        /// The details that [`Query::Status`] adds. If any are selected, the answer is `Response::DetailedStatus`.
+        9 => parts: super::OverviewParts,
     }
 }
 

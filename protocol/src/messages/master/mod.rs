@@ -28,6 +28,7 @@ pub use admin::cluster::{
     UnhealthyChunk,
 };
 pub use admin::condition::{AdminState, AdminStateChange, ServerPlan, ServerState};
+pub use admin::details::{CompactionStatus, OverviewDetails, OverviewParts};
 pub use admin::failure::{Direction, FailureReport};
 pub use admin::finding::{Event, EventPage, EventsFrom, Finding, Severity};
 pub use admin::overview::{

@@ -42,7 +42,8 @@ pub enum Query {
         /// The chunk.
         chunk: ChunkId,
     },
-    /// Reads the state of the cluster. Answer: `Response::Status`.
+    /// Reads the core of the overview, and the details that [`super::QueryFields::parts`] selects. Answer: `Response::Status` or
+    /// `Response::DetailedStatus`.
     Status,
     /// Reads the state hash of the asked master at a log index, if it has it yet. Answer: `Response::StateHash`.
     StateHash {
@@ -68,7 +69,7 @@ pub enum Query {
         /// The chunk after which the page begins; from the first if `None`.
         after: Option<ChunkId>,
     },
-    /// Reads how many replicas repair is making. Answer: `Response::Repairs`.
+    /// Reads how many replicas repair is making. Only the previous release needs this. Answer: `Response::Repairs`.
     Repairs,
     /// Reads the attributes of [`Self::Metadata`]. Only the previous release sends this. Answer: `Response::Attributes`.
     Attributes {
@@ -105,7 +106,7 @@ pub enum Query {
         /// The path to follow.
         path: FsPath,
     },
-    /// Reads the state of compaction. Answer: `Response::Merges`.
+    /// Reads the state of compaction. Only the previous release needs this. Answer: `Response::Merges`.
     Merges,
     /// As [`Self::Resolve`], for a path whose last name need not exist; the directory above it must. Answer:
     /// `Response::Place`.
@@ -113,7 +114,8 @@ pub enum Query {
         /// The path to follow.
         path: FsPath,
     },
-    /// Reads how much space on chunkservers will be free without any request. Answer: `Response::Reclaimable`.
+    /// Reads how much space on chunkservers will be free without any request. Only the previous release needs this. Answer:
+    /// `Response::Reclaimable`.
     Reclaimable,
     /// Reads entries together with their versions and attributes. Answer: see each [`super::MetadataRead`].
     Metadata(super::MetadataQuery),
@@ -140,7 +142,7 @@ pub enum Query {
         /// The encoded chunk, or one of its shards.
         chunk: ChunkId,
     },
-    /// Reads how much space erasure coding saves. Answer: `Response::ErasureSavings`.
+    /// Reads how much space erasure coding saves. Only the previous release needs this. Answer: `Response::ErasureSavings`.
     ErasureSavings,
     /// As [`Self::ServerPlan`], but the leader examines only some thousands of replicas, and estimates the rest. Answer:
     /// `Response::ServerEstimate`.

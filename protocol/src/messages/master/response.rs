@@ -243,14 +243,7 @@ pub enum Response {
         entry: Entry,
     },
     /// The state of compaction, which replaces small chunks of a file by large ones.
-    Merges {
-        /// Number of large chunks that have replaced small ones since this master leads.
-        done: u64,
-        /// Number of large chunks being made.
-        under_way: u64,
-        /// Number of files that may consist of small chunks and have not been compacted yet; counted up to a thousand.
-        waiting: u64,
-    },
+    Merges(super::CompactionStatus),
     /// The end of a path after every symlink was followed; nothing need exist there.
     Place {
         /// A path without symlinks to the same place.
@@ -448,6 +441,8 @@ pub enum Response {
     TrashInFull(TrashPage, Vec<Option<super::TrashOrigin>>, Vec<super::TrashLoss>),
     /// The same for [`Self::TrashEntry`].
     TrashEntryInFull(TrashEntry, Option<Box<super::TrashOrigin>>),
+    /// The core of the overview, and the details that were asked for.
+    DetailedStatus(Box<Status>, Box<super::OverviewDetails>),
 }
 
 /// A master's answer with its optional fields **[format]**.

@@ -2,26 +2,20 @@
 
 use gabion_protocol::health::growth::Growth;
 use gabion_protocol::health::{ChunkGroup, Event, MasterOverview, Overview, Severity, checks};
-use gabion_protocol::messages::master::{Capacity, Health, Programs};
+use gabion_protocol::messages::master::{Capacity, Health};
 use gabion_protocol::text::{count, printable, size};
 use maud::{Markup, html};
 
 use super::frame::Page;
 use super::parts::{Tone, aside, banner, or_dash, percent_used, span, state, table, version};
 use super::{activity, events, findings, protection, servers};
-use crate::source::ClusterDetails;
 
 /// A count of chunks that is older than this is shown with its age.
 const COUNT_FRESH_MS: u64 = 10_000;
 
 /// Returns the page with the chunkservers of page `number`.
-pub(crate) fn cluster(
-    overview: &Overview,
-    details: &ClusterDetails,
-    programs: &Programs,
-    events: &[Event],
-    number: usize,
-) -> Page {
+pub(crate) fn cluster(overview: &Overview, events: &[Event], number: usize) -> Page {
+    let details = &overview.details;
     if overview.masters.is_empty() {
         return not_formed(overview);
     }
@@ -34,15 +28,15 @@ pub(crate) fn cluster(
             (super::space::usage(overview, details.breakdown.as_ref()))
             (super::growth::tile(overview, &Growth::new(overview, &details.usage_history, details.capacity)))
         }
-        (protection::tiles(overview, details))
+        (protection::tiles(overview))
         (super::mirrors::list(&details.mirrors))
         h2 { "Masters" }
         (table(
             ["Name", "State", "Version", "Address", "Log", "Space"],
-            overview.masters.iter().map(|master| master_row(overview, programs, master)),
+            overview.masters.iter().map(|master| master_row(overview, master)),
         ))
         h2 { "Chunkservers" }
-        (servers::list(overview, programs, number))
+        (servers::list(overview, number))
         (activity::graphs(&overview.activity))
         h2 { "Latest events" }
         (events::list(events))
@@ -193,7 +187,7 @@ fn files(overview: &Overview) -> Markup {
     }
 }
 
-fn master_row(overview: &Overview, programs: &Programs, master: &MasterOverview) -> [Markup; 6] {
+fn master_row(overview: &Overview, master: &MasterOverview) -> [Markup; 6] {
     let role = match overview.leader {
         _ if master.refused.is_some() => state(Tone::Error, "refused"),
         _ if master.silent.is_some() => state(Tone::Error, "not responding"),
@@ -213,7 +207,7 @@ fn master_row(overview: &Overview, programs: &Programs, master: &MasterOverview)
     [
         html! { "m" (master.info.id) },
         role,
-        version(programs.of_master(master.info.id)),
+        version(overview.details.programs.of_master(master.info.id)),
         html! { (printable(&master.info.client_address)) },
         or_dash(log),
         or_dash(disk),

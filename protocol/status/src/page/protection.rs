@@ -8,19 +8,18 @@ use gabion_protocol::tls::TlsMode;
 use maud::{Markup, html};
 
 use super::parts::{Tone, state};
-use crate::source::ClusterDetails;
 
-pub(super) fn tiles(overview: &Overview, details: &ClusterDetails) -> Markup {
-    html! { div.tiles { (backup(overview, details)) (tls(details.tls)) (erasure_coding(details)) } }
+pub(super) fn tiles(overview: &Overview) -> Markup {
+    html! { div.tiles { (backup(overview)) (tls(overview.details.tls)) (erasure_coding(overview)) } }
 }
 
-fn backup(overview: &Overview, details: &ClusterDetails) -> Markup {
+fn backup(overview: &Overview) -> Markup {
     let mut findings = overview.findings.iter();
     let is_overdue = findings.any(|finding| finding.code == checks::BACKUP_OLD.code);
     html! {
         section {
             h2 { "Last backup" }
-            @if let Some(age) = details.backup_age {
+            @if let Some(age) = overview.details.backup_age {
                 b { (rough_span(age)) " ago" }
                 @if is_overdue { p { (state(Tone::Warning, "overdue")) } }
             } @else {
@@ -40,7 +39,7 @@ fn tls(mode: TlsMode) -> Markup {
     html! { section { h2 { "TLS mode" } b { (mode) } p { (meaning) } } }
 }
 
-fn erasure_coding(details: &ClusterDetails) -> Markup {
+fn erasure_coding(Overview { details, .. }: &Overview) -> Markup {
     let schemes = BTreeSet::from_iter(details.schemes.iter().map(ToString::to_string));
     let (policies, savings) = (details.schemes.len() as u64, details.savings);
     html! {

@@ -11,7 +11,7 @@ use super::parts::{Tone, aside, banner, or_dash, space, span, state, table, vers
 const SERVERS_PER_PAGE: usize = 100;
 
 /// Returns the chunkservers of page `number`, which counts from 1. Those in trouble come first.
-pub(super) fn list(overview: &Overview, programs: &Programs, number: usize) -> Markup {
+pub(super) fn list(overview: &Overview, number: usize) -> Markup {
     let pages = overview.servers.len().div_ceil(SERVERS_PER_PAGE).max(1);
     let number = number.clamp(1, pages);
     let mut servers: Vec<_> = overview.servers.iter().collect();
@@ -19,7 +19,7 @@ pub(super) fn list(overview: &Overview, programs: &Programs, number: usize) -> M
     servers.sort_by_key(|server| (!server.is_in_trouble(), server.info.name.len(), &server.info.name));
     let servers = servers.into_iter().skip((number - 1) * SERVERS_PER_PAGE);
     html! {
-        (server_table(servers.take(SERVERS_PER_PAGE), programs))
+        (server_table(servers.take(SERVERS_PER_PAGE), &overview.details.programs))
         @if pages > 1 {
             p {
                 "Page"
@@ -32,12 +32,12 @@ pub(super) fn list(overview: &Overview, programs: &Programs, number: usize) -> M
 }
 
 /// Returns a master's page about the chunkserver `name`, if it knows one.
-pub(crate) fn server(overview: &Overview, programs: &Programs, name: &str) -> Option<Page> {
+pub(crate) fn server(overview: &Overview, name: &str) -> Option<Page> {
     let server = overview.servers.iter().find(|server| server.info.name == name)?;
     let title = printable(name).into_owned();
     let body = html! {
         h1 { "Chunkserver " (title) }
-        (server_table([server].into_iter(), programs))
+        (server_table([server].into_iter(), &overview.details.programs))
         h2 { "Disks" @if server.info.health != Health::Alive { ", as last reported" } }
         (disk_table(&server.disks))
         p { "For details, run " code { "gabion admin server show " (title) } }

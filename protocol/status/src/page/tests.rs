@@ -6,7 +6,6 @@ use gabion_protocol::messages::master::{
 use gabion_protocol::{ClusterId, MasterId, ServerId, StateTime};
 
 use super::Page;
-use crate::ClusterDetails;
 
 /// An overview in which every text that another machine chose is `text`, or begins with it.
 fn overview(servers: u32, text: &str) -> Overview {
@@ -51,8 +50,8 @@ fn overview(servers: u32, text: &str) -> Overview {
     Overview::from_status(status, 0)
 }
 
-/// The programs of all servers in `overview`: each has `version`, and has run for three hours.
-fn programs(overview: &Overview, version: &str) -> Programs {
+/// Returns `overview` with the programs of its servers: each has `version`, and has run for three hours.
+fn with_programs(overview: &Overview, version: &str) -> Overview {
     let program = Program {
         level: 3,
         version: Some(version.to_owned()),
@@ -64,21 +63,17 @@ fn programs(overview: &Overview, version: &str) -> Programs {
         program: Some(program.clone()),
         is_silent: false,
     });
-    Programs {
+    let mut detailed = overview.clone();
+    detailed.details.programs = Programs {
         is_from_leader: true,
         servers: servers.collect(),
         masters: vec![(MasterId(1), program)],
-    }
+    };
+    detailed
 }
 
 fn cluster(overview: &Overview, number: usize) -> Page {
-    super::cluster(
-        overview,
-        &ClusterDetails::default(),
-        &programs(overview, "0.2.0"),
-        &[],
-        number,
-    )
+    super::cluster(&with_programs(overview, "0.2.0"), &[], number)
 }
 
 fn finding(code: &str, severity: Severity, text: &str) -> Finding {
@@ -124,14 +119,8 @@ fn names_stay_text() {
         operator: Some(text.to_owned()),
     }];
     let pages = [
-        super::cluster(
-            &overview,
-            &ClusterDetails::default(),
-            &programs(&overview, text),
-            &events,
-            1,
-        ),
-        super::server(&overview, &programs(&overview, text), &format!("{text}1")).unwrap(),
+        super::cluster(&with_programs(&overview, text), &events, 1),
+        super::server(&with_programs(&overview, text), &format!("{text}1")).unwrap(),
         super::own_disks("c1", &Ok(()), &overview.servers[0].disks),
         super::help(&checks::SERVER_LOST, &overview),
         super::events(&events),
@@ -218,12 +207,10 @@ fn the_forecast_follows_the_last_three_months_and_not_the_weekly_rhythm() {
     (overview.fleet.bytes_total, overview.fleet.bytes_free) = (1000 * GIB, 200 * GIB);
     let writable = std::cell::Cell::new(200 * GIB);
     let page = |days: std::ops::RangeInclusive<u64>, used: fn(u64) -> u64| {
-        let mut details = ClusterDetails {
-            usage_history: days.map(|day| (StateTime(day * DAY_MS), used(day) * GIB)).collect(),
-            ..ClusterDetails::default()
-        };
-        details.capacity.bytes_free = writable.get();
-        html(super::cluster(&overview, &details, &programs(&overview, ""), &[], 1))
+        let mut overview = overview.clone();
+        overview.details.usage_history = days.map(|day| (StateTime(day * DAY_MS), used(day) * GIB)).collect();
+        overview.details.capacity.bytes_free = writable.get();
+        html(super::cluster(&overview, &[], 1))
     };
     // Use was constant for 200 days, and has grown by 2 GiB a day since then. Each Sunday has 20 GiB more.
     let growing = page(0..=300, |day| {

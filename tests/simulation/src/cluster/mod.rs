@@ -50,8 +50,7 @@ pub(crate) async fn form(shape: Shape) {
             return false;
         };
         let serving = status
-            .servers
-            .iter()
+            .server_infos()
             .filter(|server| server.health == Health::Alive && server.load.disks_ok > 0);
         let has_joined = |master| raft(master).is_some_and(|raft| raft.applied_index() > 0);
         serving.count() as u64 == shape.chunkservers && leader().is_some() && masters().into_iter().all(has_joined)

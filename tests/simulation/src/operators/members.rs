@@ -76,8 +76,7 @@ async fn current_voters() -> BTreeSet<MasterId> {
     loop {
         if let Some(status) = unless_outage(cluster::admin().operator().status().await) {
             return status
-                .masters
-                .iter()
+                .master_infos()
                 .filter(|master| master.voter)
                 .map(|master| master.id)
                 .collect();

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use gabion_client::{Error, Status};
+use gabion_client::Error;
 use gabion_protocol::messages::master::{Event, EventsFrom, Finding, Overview, Severity};
 use tokio::time::{Instant, sleep};
 
 use crate::scenarios::data::steps::DEADLINE;
 use crate::{cluster, run};
 
-pub(super) async fn status() -> Status {
+pub(super) async fn status() -> Overview {
     cluster::admin().operator().status().await.expect("the leader answers")
 }
 

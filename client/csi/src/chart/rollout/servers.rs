@@ -51,8 +51,8 @@ impl<'a> Servers<'a> {
         self.end_maintenance(&pods).await?;
         let status = self.operator.status().await?;
         let master_id = |pod: &Pod| {
-            let mut masters = status.masters.iter();
-            masters
+            status
+                .master_infos()
                 .find(|master| pod.has_address(&master.client_address))
                 .map(|master| master.id)
         };

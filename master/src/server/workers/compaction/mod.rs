@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use gabion_protocol::error::WireError;
 use gabion_protocol::ids::{ChunkId, Ino, ReplicaNumber, ServerId};
-use gabion_protocol::messages::master::Response;
+use gabion_protocol::messages::master::CompactionStatus;
 use gabion_protocol::process::{monotonic, write_time_us};
 use tokio::sync::Notify;
 
@@ -170,10 +170,10 @@ impl Compactor {
 }
 
 /// Returns how many compactions are done, in progress and waiting.
-pub(in crate::server) async fn counts(master: &Master, view: View) -> Result<Response, WireError> {
+pub(in crate::server) async fn counts(master: &Master) -> Result<CompactionStatus, WireError> {
     let done = master.memory.compactions.reports.lock().done;
-    read_many(view, move |view| {
-        Ok(Response::Merges {
+    read_many(master.raft.stale_view().await, move |view| {
+        Ok(CompactionStatus {
             done,
             under_way: compaction::under_way(view)?.len() as u64,
             waiting: compaction::fragmented(view, None, WAITING_MAX)?.len() as u64,

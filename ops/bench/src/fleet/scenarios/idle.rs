@@ -45,7 +45,7 @@ pub(super) async fn run(cluster: &Cluster, figures: &mut Figures) -> Result<()> 
             suspects.extend(cluster.suspects().await?);
         }
         if compacted == 0 {
-            compacted = cluster.operator.compaction_status().await?.done;
+            compacted = crate::faults::work(&cluster.operator).await?.compaction.done;
         }
         resident = resident.max(cluster.masters.usage(cluster.leader())?.resident_bytes);
     }
@@ -55,6 +55,9 @@ pub(super) async fn run(cluster: &Cluster, figures: &mut Figures) -> Result<()> 
     figures.add_at_most("servers wrongly suspected", suspects.len() as f64, 0.0);
     let silence = cluster.simulator.progress.lock().longest_silence;
     figures.add_at_most("longest silence of a server, s", silence.as_secs_f64(), SUSPECT_SECONDS);
-    figures.add("compactions", cluster.operator.compaction_status().await?.done as f64);
+    figures.add(
+        "compactions",
+        crate::faults::work(&cluster.operator).await?.compaction.done as f64,
+    );
     Ok(())
 }

@@ -5,6 +5,8 @@ use crate::messages::golden::*;
 
 fn overview() -> Overview {
     let mut overview = Overview::from_status(status(), -2);
+    // These fields travel only in a status.
+    (overview.last_log, overview.applied, overview.snapshot, overview.copies) = Default::default();
     overview.defaults = Some(master::Defaults {
         replicas: 3,
         chunk_bytes: 4,
@@ -112,4 +114,21 @@ pub(crate) fn health() -> Vec<String> {
         traffic,
     ))]));
     all
+}
+
+#[test]
+fn golden_details() {
+    let parts = master::OverviewParts::default().programs(true).work(true).space(true);
+    let fields = master::QueryFields::default().parts(parts.monitoring(true));
+    assert_eq!(lines("fields", &[fields]), ["fields 01090d04010101030101050101070101"]);
+    let compaction = master::CompactionStatus {
+        done: 1,
+        under_way: 2,
+        waiting: 3,
+    };
+    let details = master::OverviewDetails::default()
+        .copying(4)
+        .compaction(compaction)
+        .reclaimable(5);
+    assert_eq!(lines("details", &[details]), ["details 030301040503010203070105"]);
 }

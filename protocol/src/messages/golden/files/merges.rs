@@ -27,11 +27,11 @@ pub(crate) fn merges() -> Vec<String> {
         accesses: vec![access()],
         hint: Default::default(),
     };
-    let response = Response::Merges {
+    let response = Response::Merges(master::CompactionStatus {
         done: 300,
         under_way: 4,
         waiting: 5,
-    };
+    });
     let mut all = lines("order", &[Order::Compact(build)]);
     all.extend(lines("query", &queries()));
     all.extend(lines("master response", &[response]));

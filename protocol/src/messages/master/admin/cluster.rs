@@ -104,7 +104,7 @@ pub enum Admin {
         /// Milliseconds of state time, at most [`crate::limits::MUTE_MS_MAX`]; 0 ends the mute.
         for_ms: u64,
     },
-    /// Reads which programs the servers run. Any master answers. Answer: `Response::Programs`.
+    /// Reads which programs the servers run. Only the previous release needs this. Any master answers. Answer: `Response::Programs`.
     Programs,
     /// Reads which of these chunks the masters have lost. Answer: `Response::ChunkLookups`.
     LookUpChunks {
@@ -359,7 +359,7 @@ pub struct MasterInfo {
     pub matched: Option<u64>,
 }
 
-/// The state of the cluster as the answering master sees it.
+/// The core of an [`Overview`](super::overview::Overview) as it travels: what one master knows without asking another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
     /// The id of the cluster.

@@ -5,6 +5,7 @@ pub(super) mod capacity;
 pub(super) mod chunk;
 pub(super) mod cluster;
 pub(super) mod condition;
+pub(super) mod details;
 pub(super) mod failure;
 pub(super) mod finding;
 pub(super) mod overview;

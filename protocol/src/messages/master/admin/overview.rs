@@ -5,12 +5,17 @@ use serde::{Deserialize, Serialize};
 
 use super::cluster::{Defaults, Health, MasterInfo, ServerInfo, Status};
 use super::condition::AdminState;
+use super::details::OverviewDetails;
 use super::finding::{Finding, Severity};
 use crate::ids::{ClusterId, MasterId, StateTime};
 use crate::limits::MESSAGE_BYTES_MAX;
 use crate::messages::master::{DiskInfo, DiskState};
 
 /// The state of a cluster at one moment, and what is wrong with it.
+///
+/// A master gives it in two ways. [`Query::Status`](crate::messages::master::Query::Status) is cheap and current, and has only the
+/// facts of a [`Status`] and the details that were asked for. [`Admin::Overview`](super::cluster::Admin::Overview) runs all health
+/// checks and asks the other masters, so it may be a second old. It lacks the fields from `last_log` on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Overview {
     /// The id of the cluster.
@@ -52,6 +57,21 @@ pub struct Overview {
     pub servers: Vec<ServerOverview>,
     /// What the cluster did in the last hour, as far as this leader has seen it; the oldest first.
     pub activity: Vec<Activity>,
+    /// The last index of the log of `made_by`.
+    #[serde(skip)]
+    pub last_log: u64,
+    /// The last log index that it has applied.
+    #[serde(skip)]
+    pub applied: u64,
+    /// The log index of its newest snapshot.
+    #[serde(skip)]
+    pub snapshot: Option<u64>,
+    /// `copies[n]` chunks have `n` live replicas on servers that are not lost.
+    #[serde(skip)]
+    pub copies: Vec<u64>,
+    /// The details that were asked for. Add new facts there.
+    #[serde(skip)]
+    pub details: OverviewDetails,
 }
 
 /// What the cluster did in one period.
@@ -264,7 +284,22 @@ impl Overview {
             are_masters_full: false,
             masters: status.masters.into_iter().map(master).collect(),
             servers,
+            last_log: status.last_log,
+            applied: status.applied,
+            snapshot: status.snapshot,
+            copies: status.copies,
+            details: OverviewDetails::default(),
         }
+    }
+
+    /// Returns the ids and addresses of the masters.
+    pub fn master_infos(&self) -> impl Iterator<Item = &MasterInfo> + Clone {
+        self.masters.iter().map(|master| &master.info)
+    }
+
+    /// Returns the names, addresses, health and space of the chunkservers.
+    pub fn server_infos(&self) -> impl Iterator<Item = &ServerInfo> + Clone {
+        self.servers.iter().map(|server| &server.info)
     }
 
     /// Returns a copy that fits one message: with as many chunkservers as do, and then with the disks of as many as do.

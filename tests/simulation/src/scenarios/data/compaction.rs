@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use gabion_client::{ChangeOptions, CompactionStatus, CopyOptions, Entry, RangeWrite};
+use gabion_client::{ChangeOptions, CompactionStatus, CopyOptions, Entry, OverviewParts, RangeWrite};
 
 use super::steps::*;
 use crate::data::content::{self, KIB};
@@ -14,7 +14,8 @@ use crate::{cluster, run};
 const FEW: u64 = 24;
 
 async fn status() -> CompactionStatus {
-    operator().compaction_status().await.expect("the masters answer")
+    let status = operator().status_with(OverviewParts::default().work(true)).await;
+    status.expect("the masters answer").details.compaction
 }
 
 async fn await_compacted() {

@@ -22,8 +22,7 @@ async fn form_nearly_full() -> [Host; 3] {
     run::until("the leader knows the free space", DEADLINE, async || {
         let status = operator().status().await.expect("the masters answer");
         status
-            .servers
-            .iter()
+            .server_infos()
             .all(|server| server.load.bytes_free < 16 * MIB as u64)
     })
     .await;
@@ -32,7 +31,14 @@ async fn form_nearly_full() -> [Host; 3] {
 
 async fn await_reclaimable(bytes: usize) {
     run::until("the space counts as reclaimable", DEADLINE, async || {
-        operator().reclaimable().await.expect("the masters answer") >= bytes as u64
+        let parts = gabion_client::OverviewParts::default().space(true);
+        operator()
+            .status_with(parts)
+            .await
+            .expect("the masters answer")
+            .details
+            .reclaimable
+            >= bytes as u64
     })
     .await;
 }

@@ -113,7 +113,7 @@ pub(crate) async fn start_all() {
         let have_started = cluster::chunkservers()
             .into_iter()
             .all(|server| cluster::store(server).is_some());
-        have_started && status.servers.iter().all(|server| server.health == Health::Alive)
+        have_started && status.server_infos().all(|server| server.health == Health::Alive)
     })
     .await;
 }

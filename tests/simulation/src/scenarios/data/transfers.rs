@@ -42,7 +42,13 @@ pub(super) async fn transfers_survive_the_failure_of_one_of_three_servers() {
             (file.bytes.len() as u64, crc32fast::hash(&file.bytes), true)
         );
         run::until("the masters count the missing replicas", DEADLINE, async || {
-            operator().status().await.expect("the masters answer").under_replicated > 0
+            operator()
+                .status()
+                .await
+                .expect("the masters answer")
+                .chunks
+                .under_replicated
+                > 0
         })
         .await;
         file.assert_intact().await;

@@ -145,7 +145,7 @@ pub(super) async fn an_old_client_reaches_each_master_that_the_status_names() {
     added.await.expect("the master can be added");
     for master in operator.status().await.expect("the leader answers").masters {
         operator
-            .status_of(master.id)
+            .status_of(master.info.id, gabion_client::OverviewParts::default())
             .await
             .expect("the client knows the master");
     }

@@ -37,7 +37,11 @@ pub(super) async fn a_chunkserver_that_loses_large_packets_is_named() {
 pub(super) async fn chains_avoid_a_broken_link_between_two_chunkservers() {
     let mut site = Site::start().await;
     // With four chunkservers in service, a chain soon includes the link.
-    let spare = status().await.servers.into_iter().find(|server| server.name == "c5");
+    let spare = status()
+        .await
+        .server_infos()
+        .find(|server| server.name == "c5")
+        .cloned();
     let (spare, change) = (
         spare.expect("c5 has joined").server,
         AdminStateChange::Maintain { for_ms: 3_600_000 },

@@ -50,7 +50,7 @@ pub(super) async fn assert_readable(name: &str) {
 
 /// Returns the leader's entries for `server`. It has several if it has started without its disks.
 pub(super) async fn entries(server: Host) -> Vec<ServerInfo> {
-    let mut servers = status().await.servers;
+    let mut servers = Vec::from_iter(status().await.server_infos().cloned());
     servers.retain(|entry| entry.name == server.to_string());
     servers
 }
