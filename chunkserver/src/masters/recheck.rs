@@ -1,5 +1,5 @@
-//! Re-reads replicas that the masters ask for because a client has reported them as corrupt: one after the other. The result goes
-//! with a heartbeat, as a damage report or as "intact".
+//! Re-reads replicas one after the other, because a client has reported them as corrupt or the masters want to drop another replica.
+//! The result goes with a heartbeat, as a damage report or as "intact".
 
 use gabion_protocol::ids::ReplicaId;
 use gabion_protocol::messages::data::ReplicaCheck;
@@ -31,7 +31,7 @@ impl Masters {
             Err(error) => {
                 tracing::warn!(
                     %chunk, %replica, %error,
-                    "cannot verify a replica that was reported as damaged; it will be checked again later"
+                    "cannot verify a replica; it will be checked again later"
                 );
                 return;
             }
@@ -40,7 +40,7 @@ impl Masters {
             // The client compared it with the checksum that the masters have, which may differ from the one stored here.
             ReplicaCheck::Good { length, crc } => match self.differs(chunk, replica, (length, crc)).await {
                 Ok(None) => {
-                    tracing::info!(%chunk, %replica, "verified a replica that was reported as damaged; it is intact");
+                    tracing::debug!(%chunk, %replica, "verified a replica; it is intact");
                     self.0.intact.add(&[id]);
                 }
                 Ok(Some(what)) => store.set_aside(chunk, replica, &what).await,

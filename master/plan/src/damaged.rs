@@ -60,15 +60,6 @@ impl Retries {
     }
 }
 
-/// The chunks whose other replicas are re-read before a damaged one is dropped to make room.
-#[derive(Debug, Clone, Default)]
-pub struct Rereading {
-    /// For each such chunk, whether one of its replicas has proved intact by now.
-    pub has_intact_replica: BTreeMap<ChunkId, bool>,
-    /// How many more chunks may be re-read.
-    pub room: usize,
-}
-
 impl ClusterView {
     /// Returns whether a replica of the chunk can only be made with the help of damaged replicas or shards, and enough of them are
     /// on responding servers to try.
@@ -134,7 +125,6 @@ mod tests {
             let repaired = planned(3, damaged, &progress);
             assert_eq!((repaired.in_place.len(), repaired.drops.len()), (damaged as usize, 0));
         }
-        assert_eq!(planned(3, 1, &progress), Plan::default());
         assert_eq!(planned(3, 3, &Progress::default()), Plan::default());
 
         progress.retries.begin(copied.last_resorts[0]);
@@ -176,21 +166,10 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_replica_makes_room_only_after_another_has_proved_intact() {
-        let mut progress = Progress::default();
-        assert_eq!(
-            planned(3, 1, &progress),
-            Plan::default(),
-            "it waits for its turn to be re-read"
-        );
-        progress.rereading.room = 1;
-        let first = planned(3, 1, &progress);
-        assert_eq!((first.rereads.len(), first.drops.len()), (2, 0));
-        for is_intact in [false, true] {
-            progress.rereading.has_intact_replica = [(first.rereads[0].chunk, is_intact)].into();
-            let next = planned(3, 1, &progress);
-            assert_eq!((next.rereads.len(), next.drops.len()), (0, usize::from(is_intact)));
-        }
+    fn a_damaged_replica_makes_room_only_after_the_others_have_proved_intact() {
+        let plan = planned(3, 1, &Progress::default());
+        let reread = plan.rereads[&plan.drops[0].chunk].iter().map(|key| key.server.0);
+        assert_eq!((plan.drops[0].server.0, Vec::from_iter(reread)), (1, vec![2, 3]));
     }
 
     #[test]

@@ -18,7 +18,9 @@
 //!   without it;
 //! * a replica is dropped only if as many as are wanted are present without it, on servers that have been steady for a
 //!   while and have proved since they came back that they hold them (`verified_replicas`). A damaged one goes first;
-//!   one that is damaged also makes room on its server, if no other server is left and another replica has been re-read;
+//!   one that is damaged also makes room on its server, if no other server is left;
+//! * the replicas that stay may have damage that nobody has found yet, so a drop waits until they have been re-read. The exception is
+//!   a replica that a new copy has just replaced, unless that copy is the only one;
 //! * a replica that is to take another one's place (`balance`) is needed as long as that one is well and replicas may
 //!   be moved, and when it is there the other one goes, unless fewer racks would be left than otherwise. It counts in
 //!   no budget here: a move holds up no repair.
@@ -39,7 +41,7 @@ use gabion_protocol::ids::{ChunkId, ReplicaNumber, ServerId};
 
 use self::targets::Targets;
 use super::cluster_view::{Assessment, ChunkView, ClusterView, ServerAvailability};
-use super::damaged::{Rereading, Retries};
+use super::damaged::Retries;
 use super::erasure::repair::ShardRank;
 use super::placement::{Candidate, Placement, count_racks, extend, wants_new_rack};
 use super::search::REPLICATIONS_MAX;
@@ -74,8 +76,6 @@ pub struct Progress {
     pub retries: Retries,
     /// How many more replicas may be repaired in place at this time.
     pub in_place_left: usize,
-    /// Chunks whose replicas are re-read before a damaged one is dropped.
-    pub rereading: Rereading,
 }
 
 /// The server that each replica in progress is read from first, by its chunk and its target.
@@ -142,8 +142,8 @@ pub struct Plan {
     pub decoded: Vec<DecodedChunk>,
     /// Damaged replicas whose bad blocks are to be rewritten in place. This changes no row.
     pub in_place: Vec<ReplicationKey>,
-    /// Replicas that their servers are to re-read. This changes no row.
-    pub rereads: Vec<ReplicationKey>,
+    /// For some chunks among `drops`, the replicas that must prove intact before the drop is proposed.
+    pub rereads: BTreeMap<ChunkId, Vec<ReplicationKey>>,
     /// The chunks among `adds` and `in_place` that rely on damaged replicas.
     pub last_resorts: Vec<ChunkId>,
 }
@@ -230,6 +230,10 @@ impl Planner<'_> {
         } else if !view.chunk.is_shard()
             && let Some(server) = self.surplus_replica(view, seen)
         {
+            let is_replaced = !seen.present.contains(&server) || view.moving.is_some_and(|row| row.from == server);
+            if !is_replaced || view.chunk.wanted == 1 {
+                self.reread_others(view, seen, server);
+            }
             self.drop(view, server);
         }
     }
@@ -259,27 +263,21 @@ impl Planner<'_> {
         } else if self.has_no_other_target(&taken)
             && let Some(server) = self.damaged_replica_to_replace(view, seen)
         {
-            self.make_room(view, seen, server);
+            if !self.fleet.has_sound_stripe(view) {
+                self.reread_others(view, seen, server);
+            }
+            self.drop(view, server);
         } else {
             self.repair_in_place(view, seen, &taken);
         }
     }
 
-    /// Plans to drop the damaged replica on `server` before it has a replacement, or to re-read the other replicas first. If too many
-    /// chunks are being re-read, this one waits.
-    fn make_room(&mut self, view: &ChunkView, seen: &Assessment, server: ServerId) {
-        let rereading = &mut self.progress.rereading;
-        match rereading.has_intact_replica.get(&view.id).copied() {
-            Some(true) => self.drop(view, server),
-            _ if self.fleet.has_sound_stripe(view) => self.drop(view, server),
-            None if rereading.room > 0 => {
-                rereading.room -= 1;
-                let live = view.chunk.replicas_in(ReplicaState::Live);
-                let others = live.filter(|replica| seen.present.contains(&replica.server));
-                self.plan.rereads.extend(others.map(|replica| key_of(view, replica)));
-            }
-            Some(false) | None => {}
-        }
+    /// Makes the drop of the replica on `server` wait until the replicas that stay have been re-read.
+    fn reread_others(&mut self, view: &ChunkView, seen: &Assessment, server: ServerId) {
+        let staying = Vec::from_iter(self.fleet.proved(view, seen).filter(|of| *of != server));
+        let others = view.chunk.replicas.iter().filter(|of| staying.contains(&of.server));
+        let keys = others.map(|replica| key_of(view, replica)).collect();
+        self.plan.rereads.insert(view.id, keys);
     }
 
     /// Plans to repair the damaged replicas of a chunk in place, if they need it and no server besides those `taken` can store a

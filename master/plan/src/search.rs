@@ -53,7 +53,7 @@ const REST_TIMES: u32 = 10;
 pub struct Hints {
     /// Replicas on disks that fail or are drained.
     pub leaving: Leaving,
-    /// Chunks for which an operator asked.
+    /// Chunks for which an operator asked, and those whose replicas are being re-read.
     pub asked: BTreeSet<ChunkId>,
     /// Shards that were in the way of others, and chunks that lay in one rack, when the chunks were last counted.
     pub misplaced: Arc<Vec<ChunkId>>,

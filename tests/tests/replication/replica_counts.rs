@@ -4,7 +4,7 @@
 use gabion_protocol::ChunkId;
 use gabion_protocol::messages::master::ReplicaState;
 use gabion_tests::cluster::{Cluster, in_state};
-use gabion_tests::{DEADLINE, MIB, content, until};
+use gabion_tests::{DEADLINE, MIB, content, damage, until};
 
 use crate::common::SHORT_TOKENS;
 
@@ -73,6 +73,29 @@ fn copies_are_made_and_dropped_as_files_want_them() {
     cluster.gabion().args(["setrep", "1", "-R", "/d"]).run().ok();
     await_replicas(&cluster, &files, 1);
     cluster.assert_clean();
+}
+
+/// No scrub has seen the damage. Each server has the only intact replica of one file, so any fixed choice would lose a file.
+#[test]
+fn the_only_intact_replica_is_never_the_surplus_one() {
+    let cluster = Cluster::plan().masters(1).master_tables(SURPLUS).start();
+    let servers = ["c1", "c2", "c3"];
+    let files = Vec::from_iter((0..3).map(|seed| (format!("/d/{seed}"), content::bytes(seed, 2 * MIB + seed))));
+    for ((path, bytes), intact) in files.iter().zip(servers) {
+        let tool = cluster.gabion().args(["upload", "--parents", "-", path]);
+        tool.run_with(bytes).ok();
+        let chunk = cluster.locate(path).extents[0].chunk;
+        for server in servers.into_iter().filter(|server| *server != intact) {
+            let found = damage::files(&cluster.node(server).dir, |file| file.ends_with(chunk.to_string()));
+            damage::flip_bit(&found[0].0, 1000);
+        }
+    }
+    cluster.gabion().args(["setrep", "1", "-R", "/d"]).run().ok();
+    for (path, bytes) in &files {
+        let chunk = cluster.locate(path).extents[0].chunk;
+        until("one replica is left", DEADLINE, || (live(&cluster, chunk) == 1).then_some(()));
+        assert!(cluster.gabion().args(["cat", path]).run().ok().stdout == *bytes, "{path}");
+    }
 }
 
 #[test]

@@ -265,7 +265,8 @@ fn scrub_gives_way_to_users() {
 /// the masters hold nothing against them any more. A reader's word alone must not cost a replica.
 #[test]
 fn good_copies_that_readers_report_are_cleared() {
-    let mut cluster = Cluster::plan().masters(1).plain().prepare();
+    let logging = vec![("RUST_LOG", "info,gabion_chunkserver::masters::recheck=debug".to_owned())];
+    let mut cluster = Cluster::plan().masters(1).plain().environment("c2", logging).prepare();
     let listen = cluster.spare_address(1);
     cluster.advertise("c2", &listen);
     let target = cluster.node("c2").address.clone();
@@ -284,7 +285,7 @@ fn good_copies_that_readers_report_are_cleared() {
     }
     let cleared = |cluster: &Cluster| {
         let log = cluster.node("c2").process().log();
-        log.contains("verified a replica that was reported as damaged; it is intact")
+        log.contains("verified a replica; it is intact")
     };
     until(
         "a reader reported a replica and its server cleared it",

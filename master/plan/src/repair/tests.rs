@@ -231,6 +231,23 @@ fn no_copy_goes_for_one_that_a_server_may_have_lost() {
 }
 
 #[test]
+fn a_replica_without_a_replacement_waits_until_the_others_are_reread() {
+    let reread = |view: &ChunkView| {
+        let plan = planned((1..=4).map(server).collect(), view);
+        let keys = plan.rereads.get(&view.id).cloned().unwrap_or_default();
+        assert!(keys.iter().all(|key| key.server != plan.drops[0].server));
+        keys.len()
+    };
+    let mut four = view(3, &[(1, Live), (2, Live), (3, Live), (4, Live)]);
+    assert_eq!(reread(&four), 3);
+    four.leaving.insert(ServerId(1));
+    assert_eq!(reread(&four), 0, "a drain reads each chunk only once");
+    let mut two = view(1, &[(1, Live), (2, Live)]);
+    two.leaving.insert(ServerId(1));
+    assert_eq!(reread(&two), 1);
+}
+
+#[test]
 fn a_damaged_copy_goes_when_its_replacement_is_there() {
     let mut chunk = view(3, &[(1, Live), (2, Live), (3, Live)]);
     chunk.damaged.insert(ServerId(3));
@@ -238,11 +255,8 @@ fn a_damaged_copy_goes_when_its_replacement_is_there() {
     let four = vec![server(1), server(2), server(3), server(4)];
     let plan = planned(four.clone(), &chunk);
     assert_eq!((plan.adds[0].targets.clone(), plan.drops.len()), (chain(&[4]), 0));
-    let three = ClusterView::new(vec![server(1), server(2), server(3)], POLICY);
-    let mut progress = Progress::default();
-    progress.rereading.has_intact_replica.insert(chunk.id, true);
     assert_eq!(
-        super::plan(&three, std::slice::from_ref(&chunk), &progress, 7).drops[0].server,
+        planned(vec![server(1), server(2), server(3)], &chunk).drops[0].server,
         ServerId(3),
         "only its own place is left"
     );
@@ -558,8 +572,6 @@ impl Sim {
         let mut progress = self.progress();
         self.retries.advance(self.now);
         progress.retries = self.retries.clone();
-        // All damage is reported here, so every re-read finds an intact replica.
-        progress.rereading.has_intact_replica = chunks.iter().map(|view| (view.id, true)).collect();
         let plan = plan(&fleet, &chunks, &progress, self.seed);
         for chunk in &plan.last_resorts {
             self.retries.begin(*chunk);

@@ -211,11 +211,22 @@ async fn a_returned_server_costs_nobody_a_copy_before_it_proves_its_own() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     living[2].holds(&[(chunk, own)]).await;
+    let mut reread = 0;
     let polling = Polling::until("the surplus replica is dropped");
     while live(&mut client).await > 2 {
-        beat_all(&mut living).await;
+        for server in &mut living {
+            let Response::HeartbeatReply { orders, .. } = server.beat().await.unwrap() else {
+                panic!("no answer");
+            };
+            let intact = orders.iter().filter_map(|order| match *order {
+                Order::Verify { chunk, replica } => Some(OrderResult::Intact { chunk, replica }),
+                _ => None,
+            });
+            server.beat.done = intact.collect();
+            reread += server.beat.done.len();
+        }
         polling.pause().await;
     }
-    assert_eq!(live(&mut client).await, 2, "one is too much");
+    assert_eq!((live(&mut client).await, reread), (2, 2), "both that stay were re-read");
     stop(masters).await;
 }

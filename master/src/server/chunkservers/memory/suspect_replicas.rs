@@ -14,8 +14,8 @@ use gabion_state::key::DamageKey;
 use gabion_state::read;
 use gabion_state::rows::{Rows, RowsError};
 
-/// Most orders to re-read a replica in one answer to a heartbeat: a disk reads so many large chunks in some seconds.
-pub(crate) const ORDERS_MAX: usize = 16;
+/// Most orders to re-read a replica in one answer to a heartbeat. A server reads so many small chunks before its next one.
+pub(crate) const ORDERS_MAX: usize = 64;
 /// Most reports that are kept for one server: the others follow when these are answered.
 const KEPT_MAX: usize = 4 * ORDERS_MAX;
 /// Rows that are read at a time.

@@ -141,10 +141,9 @@ async fn scan(
     let (mut progress, assigned) = repairs.state.lock().begin_round(now);
     let leaving = master.memory.servers.disks.leaving();
     progress.in_place_left = repairs.in_place_left(now, |server| fleet.answers(server));
-    progress.rereading = repairs.rereads.for_round(now);
     let hints = Hints {
         leaving: leaving.clone(),
-        asked: progress.asked.clone(),
+        asked: progress.asked.iter().copied().chain(repairs.rereads.chunks()).collect(),
         misplaced: Arc::clone(&master.memory.replica_counts.last().misplaced),
     };
     let scanning = scan_with(view, state, move |view, SearchState { search, since }| {
@@ -163,7 +162,8 @@ async fn scan(
         chunks.retain(|view| !view.leaving.is_empty() && !fleet.is_stranded_shard(view));
         Ok((plan, progress.cluster > 0, assigned, chunks))
     });
-    let (plan, is_copying, assigned, still_leaving) = scanning.await?;
+    let (mut plan, is_copying, assigned, still_leaving) = scanning.await?;
+    repairs.rereads.hold_back(&mut plan, now);
     repairs.state.lock().put_back(assigned);
     master.memory.servers.disks.have_left(&leaving, &still_leaving);
     Ok((plan, is_copying))
@@ -177,7 +177,6 @@ async fn propose(master: &Master, term: u64, plan: Plan) -> Result<(), WireError
         tracing::warn!(%chunk, "repairing a chunk with the intact blocks of damaged replicas or shards");
     }
     master.memory.repairs.begin_in_place(&plan.in_place, monotonic());
-    master.memory.repairs.rereads.begin(plan.rereads, monotonic());
     if adds.len() + give_ups.len() + drops.len() > 0 {
         let (added, given_up, dropped) = (adds.len(), give_ups.len(), drops.len());
         tracing::info!(added, given_up, dropped, "repairing chunks");

@@ -1,19 +1,19 @@
-//! Replicas that the leader has re-read before it drops a damaged replica of their chunk to make room. They may have damage that
-//! nobody has found yet, and the damaged replica may hold the only intact copy of those blocks.
+//! Holds drops back until the replicas that stay have been re-read. Those may have damage that nobody has found yet, and the replica
+//! that is to go may hold the only intact copy of those blocks.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use gabion_protocol::ids::{ChunkId, ReplicaId, ServerId};
+use gabion_protocol::ids::{ChunkId, ReplicaId, ReplicaNumber, ServerId};
 use parking_lot::Mutex;
 
-use gabion_plan::damaged::Rereading;
+use gabion_plan::repair::Plan;
 use gabion_state::key::ReplicationKey;
 
-/// Most chunks that are being re-read at one time. Further ones keep their damaged replicas until it is their turn.
-const CHUNKS_MAX: usize = 256;
+/// Most chunks that are being re-read at one time. Further ones keep their replicas until it is their turn.
+const CHUNKS_MAX: usize = 512;
 /// How long a chunk is remembered, whether or not its replicas have been re-read by then.
-const REMEMBERED: Duration = Duration::from_secs(60);
+const REMEMBERED: Duration = Duration::from_secs(300);
 
 /// The chunks whose replicas are being re-read, or have just been.
 #[derive(Debug, Default)]
@@ -21,36 +21,37 @@ pub(crate) struct Rereads(Mutex<BTreeMap<ChunkId, Reread>>);
 
 #[derive(Debug)]
 struct Reread {
-    /// The replicas to re-read. It is emptied once one of them has proved intact.
-    replicas: Vec<ReplicationKey>,
+    unread: Vec<ReplicationKey>,
+    intact: Vec<ReplicaNumber>,
     until: Duration,
 }
 
 impl Rereads {
-    /// Forgets old chunks, and returns the others as the planner needs them.
-    pub(crate) fn for_round(&self, now: Duration) -> Rereading {
-        let mut chunks = self.0.lock();
-        chunks.retain(|_, reread| reread.until > now);
-        let results = chunks
-            .iter()
-            .map(|(chunk, reread)| (*chunk, reread.replicas.is_empty()));
-        let unproved = chunks.values().filter(|reread| !reread.replicas.is_empty());
-        Rereading {
-            has_intact_replica: results.collect(),
-            room: CHUNKS_MAX.saturating_sub(unproved.count()),
-        }
+    /// Returns the chunks that the next plan must cover.
+    pub(crate) fn chunks(&self) -> Vec<ChunkId> {
+        self.0.lock().keys().copied().collect()
     }
 
-    /// Has `replicas` re-read.
-    pub(crate) fn begin(&self, replicas: Vec<ReplicationKey>, now: Duration) {
+    /// Removes the drops from `plan` whose other replicas have not all proved intact, and has those replicas re-read.
+    pub(crate) fn hold_back(&self, plan: &mut Plan, now: Duration) {
         let mut chunks = self.0.lock();
-        for replica in replicas {
-            let new = || Reread {
-                replicas: Vec::new(),
-                until: now + REMEMBERED,
+        chunks.retain(|chunk, reread| reread.until > now && plan.rereads.contains_key(chunk));
+        plan.drops.retain(|drop| {
+            let Some(staying) = plan.rereads.get(&drop.chunk) else {
+                return true;
             };
-            chunks.entry(replica.chunk).or_insert_with(new).replicas.push(replica);
-        }
+            if chunks.len() >= CHUNKS_MAX && !chunks.contains_key(&drop.chunk) {
+                return false;
+            }
+            let reread = chunks.entry(drop.chunk).or_insert_with(|| Reread {
+                unread: Vec::new(),
+                intact: Vec::new(),
+                until: now + REMEMBERED,
+            });
+            reread.unread.clone_from(staying);
+            reread.unread.retain(|key| !reread.intact.contains(&key.number));
+            reread.unread.is_empty()
+        });
     }
 
     /// Returns the replicas that `server` is to re-read.
@@ -58,16 +59,17 @@ impl Rereads {
         let chunks = self.0.lock();
         let own = chunks
             .values()
-            .flat_map(|reread| &reread.replicas)
+            .flat_map(|reread| &reread.unread)
             .filter(|key| key.server == server);
         own.map(|key| (key.chunk, key.number)).collect()
     }
 
-    /// Records that a replica of `chunk` has proved intact, and returns whether repair was waiting for that.
-    pub(crate) fn found_intact(&self, chunk: ChunkId) -> bool {
-        let mut chunks = self.0.lock();
-        chunks
-            .get_mut(&chunk)
-            .is_some_and(|reread| !std::mem::take(&mut reread.replicas).is_empty())
+    /// Records that a replica has proved intact, and returns whether a drop was waiting only for that.
+    pub(crate) fn found_intact(&self, chunk: ChunkId, number: ReplicaNumber) -> bool {
+        self.0.lock().get_mut(&chunk).is_some_and(|reread| {
+            reread.intact.push(number);
+            reread.unread.retain(|key| key.number != number);
+            reread.unread.is_empty()
+        })
     }
 }

@@ -39,7 +39,7 @@ pub(in crate::server) async fn log(
                 removed.push((chunk, replica));
             }
             OrderResult::Intact { chunk, replica } => {
-                if repairs.rereads.found_intact(chunk) {
+                if repairs.rereads.found_intact(chunk, replica) {
                     repairs.wake();
                 }
                 intact.push((chunk, replica));
