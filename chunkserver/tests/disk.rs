@@ -268,25 +268,44 @@ async fn a_directory_serves_one_process_one_cluster_and_remembers() {
 }
 
 #[gabion_simulated_kernel::test]
-async fn a_lost_identity_or_index_is_not_an_empty_disk() {
-    for lost in ["disk.id", "index"] {
+async fn a_lost_identity_is_not_an_empty_disk() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    write(&store, &new_chunk(1), &content(1, FILE_LEN)).await.unwrap();
+    store.close().await;
+    drop(store);
+    std::fs::remove_file(dir.path().join("disk.id")).unwrap();
+    let error = Store::open(&options(dir.path())).unwrap_err();
+    assert!(matches!(error, DiskError::Identity { .. }), "{error}");
+    assert!(data_file(dir.path(), 1).exists());
+}
+
+#[gabion_simulated_kernel::test]
+async fn a_lost_directory_costs_only_the_chunks_that_were_in_it() {
+    let lengths = [(1, FILE_LEN), (2, FILE_LEN), (3, 3000)];
+    for (lost, readable) in [
+        ("index", [true, true, true]),
+        ("log", [true, true, false]),
+        ("data", [false, false, true]),
+        ("data/02", [true, false, true]),
+    ] {
         let dir = tempfile::tempdir().unwrap();
         let store = open(dir.path());
-        write(&store, &new_chunk(1), &content(1, FILE_LEN)).await.unwrap();
+        for (n, length) in lengths {
+            write(&store, &new_chunk(n), &content(n, length)).await.unwrap();
+        }
         store.close().await;
         drop(store);
-        let path = dir.path().join(lost);
-        if path.is_dir() {
-            std::fs::remove_dir_all(&path).unwrap()
-        } else {
-            std::fs::remove_file(&path).unwrap()
+        std::fs::remove_dir_all(dir.path().join(lost)).unwrap();
+        for new in [4, 5] {
+            let store = open(dir.path());
+            put_small(&store, &new_chunk(new), &content(new, 3000)).await.unwrap();
+            for ((n, length), is_readable) in lengths.into_iter().zip(readable).chain([((4, 3000), true)]) {
+                let found = read(&store, &new_chunk(n)).await.ok();
+                assert!(found == is_readable.then(|| content(n, length).to_vec()), "chunk {n} without {lost}");
+            }
+            store.close().await;
         }
-        let error = Store::open(&options(dir.path())).unwrap_err();
-        assert!(
-            matches!(error, DiskError::Identity { .. } | DiskError::Index { .. }),
-            "{lost}: {error}"
-        );
-        assert!(data_file(dir.path(), 1).exists());
     }
 }
 

@@ -56,7 +56,7 @@ async fn two_disks_are_one_store() {
     drop(store);
     // The other disk alone: the chunk is unavailable, not absent.
     let holder = dirs.iter().position(|d| data_file(d.path(), 1).exists()).unwrap();
-    std::fs::remove_dir_all(dirs[holder].path().join("index")).unwrap();
+    std::fs::remove_file(dirs[holder].path().join("disk.id")).unwrap();
     let (store, _) = Store::open(&both).unwrap();
     assert_eq!((store.load().disks_ok, store.load().disks_failed), (1, 1));
     assert!(matches!(

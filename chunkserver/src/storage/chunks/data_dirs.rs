@@ -61,7 +61,7 @@ impl Unlinker {
     }
 }
 
-fn data_dir(dir: &Path, low: u8) -> PathBuf {
+pub(in crate::storage) fn data_dir(dir: &Path, low: u8) -> PathBuf {
     dir.join(DATA).join(format!("{low:02x}"))
 }
 

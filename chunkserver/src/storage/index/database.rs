@@ -82,14 +82,15 @@ pub(super) fn room_to_flush(db: &DB) -> u64 {
     held.ok().flatten().unwrap_or(2 * WRITE_BUFFER_BYTES as u64) + ROOM_BYTES
 }
 
-/// Opens the index of the disk in `disk_dir` with `open`, unless it has damage that RocksDB would mishandle.
-fn open_with(disk_dir: &Path, open: impl FnOnce(PathBuf) -> Result<DB, rocksdb::Error>) -> Result<Database, DiskError> {
+/// Opens the index of the disk in `disk_dir` with `open`, unless it has damage that RocksDB would mishandle. An index without any
+/// files counts as damaged, unless it `may_be_new`.
+fn open_with(disk_dir: &Path, may_be_new: bool, open: impl FnOnce(PathBuf) -> Result<DB, rocksdb::Error>) -> Result<Database, DiskError> {
     let (path, threads) = (disk_dir.join(DIR_NAME), Share::take());
     record_files::check(&path).map_err(|error| match error.kind() {
         ErrorKind::InvalidData => index_damaged(disk_dir, error),
         _ => DiskError::io("read", &path, error),
     })?;
-    if !path.join("CURRENT").exists() && tables_in(&path).is_ok_and(|tables| !tables.is_empty()) {
+    if !path.join("CURRENT").exists() && tables_in(&path).is_ok_and(|tables| !may_be_new || !tables.is_empty()) {
         return Err(index_damaged(disk_dir, "the file CURRENT is missing"));
     }
     let db = open(path).map_err(|error| index_error(disk_dir, error.into_string()))?;
@@ -106,14 +107,14 @@ pub(super) fn tables_in(path: &Path) -> io::Result<Vec<OsString>> {
 
 /// Opens the RocksDB of the disk in `disk_dir` for reading: no log is replayed into tables and nothing changes.
 pub(super) fn open_db_to_read(disk_dir: &Path) -> Result<Database, DiskError> {
-    open_with(disk_dir, |path| DB::open_for_read_only(&options(), path, false))
+    open_with(disk_dir, false, |path| DB::open_for_read_only(&options(), path, false))
 }
 
 /// As [`open_db_to_read`], but a table that cannot be opened fails only the lookups that need it.
 pub(super) fn open_despite_damage(disk_dir: &Path) -> Result<Database, DiskError> {
     let mut options = options();
     options.set_paranoid_checks(false);
-    open_with(disk_dir, |path| DB::open_for_read_only(&options, path, false))
+    open_with(disk_dir, false, |path| DB::open_for_read_only(&options, path, false))
 }
 
 /// Creates a database below `scratch` from links to the intact tables of the disk in `disk_dir`, and opens it for reading. Also
@@ -122,6 +123,9 @@ pub(super) fn open_intact_tables(disk_dir: &Path, scratch: &Path) -> Result<(Dat
     let [from, to] = [disk_dir, scratch].map(|dir| dir.join(DIR_NAME));
     let tables = tables_in(&from).map_err(|e| DiskError::io("list", &from, e))?;
     std::fs::create_dir_all(&to).map_err(|e| DiskError::io("create", &to, e))?;
+    if tables.is_empty() {
+        return Ok((open_db(scratch, true)?, false));
+    }
     for name in &tables {
         std::fs::hard_link(from.join(name), to.join(name)).map_err(|e| DiskError::io("link a table into", &to, e))?;
     }
@@ -135,7 +139,7 @@ pub(super) fn open_intact_tables(disk_dir: &Path, scratch: &Path) -> Result<(Dat
 pub(super) fn open_db(disk_dir: &Path, make: bool) -> Result<Database, DiskError> {
     let mut options = options();
     options.create_if_missing(make);
-    open_with(disk_dir, |path| DB::open(&options, path))
+    open_with(disk_dir, make, |path| DB::open(&options, path))
 }
 
 /// Returns all settings except whether a missing database is created.

@@ -34,8 +34,7 @@ impl Start {
     /// Locks and reads the directories, decides their roles, and gives new disks their identity.
     ///
     /// # Errors
-    /// [`DiskError::Locked`], [`DiskError::Identity`] or [`DiskError::WrongCluster`] if a directory is in use, has a damaged
-    /// identity, or belongs elsewhere.
+    /// [`DiskError::Locked`], [`DiskError::Identity`] or [`DiskError::WrongCluster`] if a directory is in use or belongs elsewhere.
     pub(super) fn prepare(dirs: &[PathBuf], cluster: ClusterId, patience: Duration) -> Result<Self, DiskError> {
         let mut absent = Vec::new();
         let claimed = claim(dirs, patience, &mut absent)?;
@@ -106,7 +105,7 @@ pub fn adopt(dirs: &[PathBuf], cluster: ClusterId, dir: &Path) -> Result<DiskId,
 /// Locks every directory and reads its identity. Those that fail are added to `absent`.
 ///
 /// # Errors
-/// [`DiskError::Locked`], [`DiskError::SameDirectory`] and [`DiskError::Identity`], which no start may ignore.
+/// [`DiskError::Locked`] and [`DiskError::SameDirectory`], which no start may ignore.
 fn claim(
     dirs: &[PathBuf],
     patience: Duration,
@@ -119,7 +118,6 @@ fn claim(
             Ok(disk) => claimed.push(disk),
             // This process may hold the lock itself, through another entry of `dirs`.
             Err(e @ DiskError::Locked { .. }) => return layout::require_distinct(dirs).and(Err(e)),
-            Err(e @ DiskError::Identity { .. }) => return Err(e),
             Err(e) => leave_out(absent, &dir, e),
         }
     }

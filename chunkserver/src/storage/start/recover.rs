@@ -18,12 +18,14 @@ use gabion_protocol::buffer::Pool;
 use super::parallel::ProgressCounter;
 use crate::storage::checks::disk_inventory::DiskInventory;
 use crate::storage::checks::reread::{check_file, damage_in};
-use crate::storage::chunks::data_dirs::{chunk_path, for_each_file, open_data_dirs};
+use crate::storage::chunks::data_dirs::{DATA, chunk_path, data_dir, for_each_file, open_data_dirs};
+use crate::storage::disks::durable::sync_parent;
 use crate::storage::disks::reserve_file::ReserveFile;
 use crate::storage::disks::space::first_hole;
 use crate::storage::error::{DiskError, index_error};
 use crate::storage::index::record::{Record, State};
 use crate::storage::index::{Index, database, rebuild};
+use crate::storage::log;
 use crate::storage::scheduler::Scheduler;
 
 /// Most files of one disk that a start compares with their records: a few seconds on a spinning disk.
@@ -69,6 +71,9 @@ pub(in crate::storage) fn open_index(
         Ok((index, holdings, recovered))
     };
     rebuild::finish(dir)?;
+    if !make {
+        create_missing_dirs(dir)?;
+    }
     match open() {
         Err(error @ DiskError::IndexDamaged { .. }) => {
             tracing::error!(%error, "found a damaged index at startup");
@@ -77,6 +82,19 @@ pub(in crate::storage) fn open_index(
         }
         opened => opened,
     }
+}
+
+/// Creates the directories that the disk in `dir` has lost. Their former contents then count as damage, like any missing file.
+fn create_missing_dirs(dir: &Path) -> Result<(), DiskError> {
+    let tops = [database::DIR_NAME, log::DIR_NAME, DATA].map(|name| dir.join(name));
+    for path in tops.into_iter().chain((0..=u8::MAX).map(|low| data_dir(dir, low))) {
+        if !path.try_exists().map_err(|e| DiskError::io("stat", &path, e))? {
+            tracing::error!(path = %path.display(), "a directory is missing; creating an empty one");
+            std::fs::create_dir(&path).map_err(|e| DiskError::io("create", &path, e))?;
+            sync_parent(&path)?;
+        }
+    }
+    Ok(())
 }
 
 /// Compares the index and the files of the disk in `dir`, and adds the records to `holdings`.
