@@ -1,5 +1,6 @@
 //! What all requests share: clients, settings, caches and memory.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -15,6 +16,7 @@ use gabion_protocol::messages::master::{Edit, EditAction, Mutated};
 use gabion_protocol::output::note;
 use gabion_protocol::permissions::NewMode;
 use gabion_protocol::process::write_time_us;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::cache::files_ahead::FilesAhead;
@@ -78,6 +80,8 @@ pub(crate) struct Context {
     pub(crate) writer: Client,
     /// The mounted directory, as it was named.
     pub(crate) directory: FsPath,
+    /// The directories that the key has been granted at some time since the mount began.
+    pub(crate) granted: Mutex<BTreeSet<FsPath>>,
     pub(crate) is_read_only: bool,
     /// Whether removals ask for the trash. The masters decide each time whether the cluster has one.
     pub(crate) uses_trash: bool,
@@ -157,6 +161,7 @@ impl Context {
             Some(origin) => origin.negotiated.has_acls(),
             None => options.acl,
         };
+        let grants = client.rights().await?.rights.grants;
         let journal = Arc::new(Journal::default());
         let writer = client.sibling();
         let channel = Arc::new(client.channel(ChannelOptions {
@@ -179,6 +184,7 @@ impl Context {
             write_back,
             writer,
             directory: directory.clone(),
+            granted: Mutex::new(grants.into_iter().map(|grant| grant.path).collect()),
             is_read_only,
             uses_trash: !options.bypass_trash,
             wait,

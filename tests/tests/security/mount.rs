@@ -98,6 +98,29 @@ fn a_directory_that_is_out_of_reach_does_not_look_empty() {
 }
 
 #[test]
+fn a_withdrawn_directory_does_not_look_removed() {
+    if !is_possible(&["rsync"]) {
+        return;
+    }
+    let cluster = Cluster::plan().masters(1).start();
+    let (ann, _) = two_teams(&cluster);
+    for (granted, directory) in [("/teams/b", "/"), ("/teams", "/teams")] {
+        operate(&cluster, &format!("admin key grant ann {granted} --read --apply"));
+        let (mount, teams) = (mount(&cluster, &ann, &[directory]), &"/teams/"[directory.len()..]);
+        let copy = format!("rsync -r --delete ./{teams} $L/copy");
+        mount.run(&copy);
+        operate(&cluster, &format!("admin key withdraw ann {granted} --apply"));
+        until("the mount has noticed the withdrawal", DEADLINE, || {
+            let code = mount.shell(&copy).run().code();
+            mount.run("test -f $L/copy/b/secret");
+            (code != 0).then_some(())
+        });
+        mount.run(&format!("ls ./{teams}a; [[ {directory} != / ]] || ls"));
+    }
+    assert_eq!(mount(&cluster, &ann, &[]).run("ls teams").trim(), "a");
+}
+
+#[test]
 fn a_lease_ends_with_the_right_to_read() {
     if !is_possible(&[]) {
         return;

@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use gabion_client::{Metadata, MetadataPage};
+use gabion_client::{FsPath, Metadata, MetadataPage};
+use gabion_protocol::access::Reach;
 use gabion_protocol::limits::LIST_PAGE_MAX;
 
 use super::tables::{Filesystem, Listing, Page};
@@ -176,10 +177,42 @@ impl Filesystem {
                 return if listing.is_partial {
                     Err(Errno::ENOSPC)
                 } else {
-                    Ok(false)
+                    self.require_former_grants(at.0).await.map(|()| false)
                 };
             }
         }
+    }
+
+    /// Fails if the listing of `directory` may lack names because the key has lost a grant since the mount began. `rsync --delete`
+    /// and backup programs would take those for removed.
+    async fn require_former_grants(&self, directory: Node) -> Result<()> {
+        let own = match self.last_answer(directory) {
+            Some(own) => own,
+            None => self.stat(directory).await?,
+        };
+        let entry = &own.metadata.entry;
+        // The masters show the directories above a grant in this way.
+        if (entry.mode, entry.length) != (0o555, 0) {
+            return Ok(());
+        }
+        let rights = self.context.client.rights().await.map_err(by_inode)?.rights;
+        let reach = |path: &FsPath| rights.reach(path.as_str());
+        let path = self.context.probable_path(entry.ino);
+        let is_missed = |lost: &FsPath| match &path {
+            Some(path) if reach(path) == Reach::Inside => false,
+            Some(path) if reach(path) == Reach::Ancestor && !lost.holds(path) => {
+                let name = lost.names().nth(path.names().count());
+                path.holds(lost) && name.is_some_and(|name| !rights.names_below(path).contains(name))
+            }
+            Some(_) | None => true,
+        };
+        let mut granted = self.context.granted.lock();
+        granted.extend(rights.grants.iter().map(|grant| grant.path.clone()));
+        let mut lost = granted.iter().filter(|path| reach(path) != Reach::Inside);
+        lost.find(|lost| is_missed(lost)).map_or(Ok(()), |lost| {
+            tracing::warn!(%lost, "a listing ends with EACCES, because the key has lost a grant; mount again to accept that");
+            Err(Errno::EACCES)
+        })
     }
 
     /// Returns what to tell the kernel about an entry of a page that was asked for at `asked`, or `None` if its name is gone.
