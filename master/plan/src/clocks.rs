@@ -56,6 +56,9 @@ impl Clocks {
         shown.sort_unstable();
         // Of two servers in the middle, the one that agrees with the leader counts.
         let right_ms = wall_ms.clamp(shown[(shown.len() - 1) / 2], shown[shown.len() / 2]);
+        // Many mounts with right clocks must leave room for a wrong one.
+        self.clients
+            .retain(|_, reading| reading.shown_ms(now).abs_diff(right_ms) > SKEW_MS_MAX);
         let describe = |(name, reading): (&String, &Reading)| {
             let shown_ms = reading.shown_ms(now);
             let (skew_ms, side) = (
@@ -91,6 +94,15 @@ mod tests {
         assert_eq!(wrong(0, &[], 40), ["gateway: its clock is 40 days ahead"]);
         assert_eq!(wrong(0, &[-3], 0), ["c0: its clock is 3 days behind"]);
         assert_eq!(wrong(5, &[0, 0], 0), ["m1: its clock is 5 days ahead"]);
+    }
+
+    #[test]
+    fn right_clocks_do_not_crowd_out_a_wrong_one() {
+        let (mut clocks, now) = (Clocks::default(), Duration::ZERO);
+        (0..CLIENTS_MAX).for_each(|number| clocks.record_client(number.to_string(), 0, now));
+        assert_eq!(clocks.wrong("m1".to_owned(), 0, now).len(), 0);
+        clocks.record_client("mount".to_owned(), DAY_MS, now);
+        assert_eq!(clocks.wrong("m1".to_owned(), 0, now).len(), 1);
     }
 
     #[test]

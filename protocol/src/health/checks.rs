@@ -179,8 +179,8 @@ checks! {
         "The details show the error. Check the leader's log and disk. If another master \
          fails in the same way after `gabion admin raft transfer-leader`, report a bug.";
     CLOCK_WRONG: Warning, exit EXIT_WARNING, grace 0,
-        "The clock of a master, a chunkserver, an S3 gateway or a web console is more than an hour away from that of most \
-         servers.",
+        "The clock of a master, a chunkserver, a mount, an S3 gateway or a web console is more than an hour away from that of \
+         most servers.",
         "Files and log lines get wrong times, and a gateway refuses signed requests. Nothing expires early.",
         "Set the clock, and run a time service such as chrony on that machine. The finding ends within three minutes.";
     TOO_FEW_MASTERS: Warning, exit EXIT_WARNING, grace 0,

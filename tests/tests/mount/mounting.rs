@@ -1,7 +1,8 @@
 //! The ways to mount and to unmount.
 
-use gabion_tests::Cluster;
 use gabion_tests::mount::Mount;
+use gabion_tests::skip::skip;
+use gabion_tests::{Cluster, clock};
 
 #[test]
 fn the_commands_return_when_it_is_done_or_say_why_not() {
@@ -51,4 +52,18 @@ fn a_mount_in_the_background_has_a_private_log() {
         [[ $said == *"the log is $log" ]]; [ $(stat -c %a $log) = 600 ]
         flock $M/f true; grep 'registered as a holder' $log; gabion umount $M"#,
     );
+}
+
+#[test]
+fn health_names_a_mount_with_a_wrong_clock() {
+    needs!();
+    if let Some(why) = clock::missing() {
+        return skip("health_names_a_mount_with_a_wrong_clock", &why);
+    }
+    let cluster = Cluster::plan().masters(1).start();
+    let variables = clock::wrong_by("+40d").into_iter();
+    let ahead = variables.fold(cluster.gabion(), |tool, (name, value)| tool.env(name, value));
+    let _mount = Mount::start_with(&cluster, ahead, &[]);
+    let finding = cluster.await_finding("CLOCK_WRONG", 8);
+    assert!(finding.to_string().contains("40 days ahead"), "{finding}");
 }

@@ -195,6 +195,8 @@ impl Connected {
 
     pub(crate) fn mount(self) -> Result<Mount, Failure> {
         let (mut session, own) = self.start_session()?;
+        let client = self.filesystem.context.client.clone();
+        self.runtime.spawn(client.report_clock_periodically());
         let number = self.inheritance.as_ref().map(|inherited| inherited.mount.clone());
         let number = number.or_else(|| own.device_number());
         let switch = number.as_deref().and_then(|number| AbortSwitch::open(number).ok());
