@@ -21,7 +21,7 @@ use crate::files::uploads;
 use crate::history;
 use crate::namespace::entries::join;
 use crate::namespace::totals::Weight;
-use crate::namespace::{entries, names, symlinks};
+use crate::namespace::{arrival, entries, names, symlinks};
 use crate::store::key::{self, AttributesKey, Body, DentryKey, Inode, InodeKey, Key as _, Revision, Total, TotalKey};
 use crate::store::reply::Refusal;
 use crate::store::tx::{ApplyError, Tx};
@@ -149,6 +149,8 @@ impl Tree {
             return Err(Refusal::IsDirectory { path: whole }.into());
         }
         link(tx, parent, &whole, ino, inode)?;
+        // Its attributes say whether somebody has asked for the directory.
+        arrival::make_implicit(tx, ino)?;
         self.start.check_place(tx, ino, &whole)?;
         Ok(Some(ino))
     }

@@ -31,13 +31,17 @@ pub(super) fn read(rows: &dyn Rows, root: Ino, (ino, inode): (Ino, &Inode), at: 
     for name in inode.names().filter(|_| inode.versions.is_some()) {
         has_role = has_role || is_versioned(rows, root, name.ino, at)?;
     }
+    let entries_modified = total.transpose()?.and_then(|total| total.modified());
+    // An access time makes a directory explicit at the target, in every release. Without one, a mount shows this same time.
+    let is_explicit = inode.is_directory() && inode.placed.is_some();
+    let shown = is_explicit.then(|| entries_modified.unwrap_or(inode.modified()));
     Ok(Node {
         mode: inode.mode & 0o7777,
         modified: inode.modified(),
-        accessed: inode.posix.accessed,
+        accessed: inode.posix.accessed.or(shown),
         // A draft arrives as a permanent version.
         versions: versions::export(inode, StateTime(u64::MAX)).filter(|_| has_role),
-        entries_modified: total.transpose()?.and_then(|total| total.modified()),
+        entries_modified,
         attributes: Attributes {
             owner: stored.owner,
             group: stored.group,

@@ -139,6 +139,8 @@ impl World {
             let entries_modified = key::get(rows, &TotalKey(ino))
                 .unwrap()
                 .and_then(|total| total.modified());
+            // This is the time that a mount shows.
+            let accessed = inode.posix.accessed.or(entries_modified).unwrap_or(inode.modified());
             let facts = (
                 first_names.entry(ino).or_insert_with(|| at.clone()).clone(),
                 (
@@ -146,7 +148,7 @@ impl World {
                     inode.posix.special,
                     inode.mode,
                 ),
-                (inode.modified(), inode.posix.accessed, entries_modified),
+                (inode.modified(), accessed, entries_modified),
                 (attributes.owner, attributes.group, attributes.extended),
                 gabion_state::versions::export(&inode, StateTime(u64::MAX))
                     .filter(|_| inode.is_directory() || versioned.contains(&ino)),

@@ -352,3 +352,19 @@ fn a_restore_of_the_masters_leaves_a_source_read_only() {
     )
     .unwrap_err();
 }
+
+#[test]
+fn a_directory_is_implicit_at_the_target_only_if_it_is_at_the_source() {
+    use gabion_protocol::messages::master::{AttributeFilter, Computed, DirectoryUse};
+
+    let (mut source, mut target) = pair_at(6);
+    let (parents, mode) = (true, 0o755);
+    source.edit_at("/m/above/asked", EditAction::Mkdir { parents, mode }).unwrap();
+    target.follow(&mut source);
+    let filter = AttributeFilter::computed::<&str>(&[Computed::DirectoryUse], []);
+    let found = ["/m/above", "/m/above/asked"].map(|at| {
+        let found = read::metadata::of_inode(&target.machine.rows, target.inode_at(at), false, &filter);
+        found.unwrap().directory_use
+    });
+    assert_eq!(found, [DirectoryUse::Implicit, DirectoryUse::Explicit]);
+}
