@@ -7,6 +7,7 @@ use std::io;
 use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use gabion_protocol::net::next_socket;
@@ -14,7 +15,7 @@ use hyper::body::{Body, Incoming};
 use hyper::header::{CONNECTION, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper::{Request, Response};
+use hyper::{Request, Response, Version};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -184,18 +185,29 @@ impl<H: Handler> Running<H> {
                     .run_until_cancelled(Box::pin(tls.accept(socket, step)))
                     .await
                 {
-                    Box::pin(self.serve_stream(stream?, &connection)).await;
+                    Box::pin(self.serve_stream(stream?, |stream| stream.get_ref().0, &connection)).await;
                 }
                 return Ok(());
             }
         }
-        Box::pin(self.serve_stream(socket, &connection)).await;
+        Box::pin(self.serve_stream(socket, |socket| socket, &connection)).await;
         Ok(())
     }
 
-    async fn serve_stream(&self, mut stream: impl AsyncRead + AsyncWrite + Unpin, connection: &Connection) {
-        if let Err(error) = self.serve_requests(&mut stream, connection).await {
+    async fn serve_stream<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        mut stream: S,
+        socket: fn(&S) -> &TcpStream,
+        connection: &Connection,
+    ) {
+        let is_http_10 = AtomicBool::new(false);
+        if let Err(error) = self.serve_requests(&mut stream, connection, &is_http_10).await {
             tracing::debug!(%error, "connection closed with an error");
+            // In HTTP/1.0, which proxies still use, only a reset shows that a body of unknown length is incomplete.
+            if error.is_user() && is_http_10.load(Ordering::Relaxed) {
+                let _ = rustix::net::sockopt::set_socket_linger(socket(&stream), Some(Duration::ZERO));
+                return;
+            }
         }
         // Closing with unread bytes resets the connection, and a client that is still sending would never see why its
         // request was refused. Over TLS, the shutdown sends close_notify.
@@ -210,8 +222,10 @@ impl<H: Handler> Running<H> {
         &self,
         stream: impl AsyncRead + AsyncWrite + Unpin,
         connection: &Connection,
+        is_http_10: &AtomicBool,
     ) -> hyper::Result<()> {
-        let service = service_fn(|request| async move {
+        let service = service_fn(|request: Request<Incoming>| async move {
+            is_http_10.store(request.version() == Version::HTTP_10, Ordering::Relaxed);
             let mut response = Arc::clone(&self.handler).respond(request, connection.clone()).await;
             if connection.place.semaphore().available_permits() == 0 {
                 response
@@ -226,5 +240,57 @@ impl<H: Handler> Running<H> {
         }
         serving.as_mut().graceful_shutdown();
         serving.await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::Pin;
+    use std::task::{Context, Poll};
+
+    use hyper::body::{Bytes, Frame};
+    use tokio::io::AsyncReadExt as _;
+
+    use super::*;
+
+    struct Broken;
+
+    impl Body for Broken {
+        type Data = Bytes;
+        type Error = io::Error;
+
+        fn poll_frame(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+            Poll::Ready(Some(Err(io::Error::other("the file cannot be read"))))
+        }
+    }
+
+    impl Handler for Broken {
+        type Body = Self;
+
+        async fn respond(self: Arc<Self>, _: Request<Incoming>, _: Connection) -> Response<Self> {
+            Response::new(Self)
+        }
+    }
+
+    #[tokio::test]
+    async fn a_broken_body_does_not_look_complete_in_http_10() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (address, minute) = (listener.local_addr().unwrap(), Duration::from_secs(60));
+        let server = Server {
+            http: http1::Builder::new(),
+            tls: None,
+            header_timeout: minute,
+            send_timeout: minute,
+            shutdown_timeout: minute,
+            connections_max: 1,
+            when_full: WhenFull::Wait,
+        };
+        let download = async {
+            let mut socket = TcpStream::connect(address).await.unwrap();
+            socket.write_all(b"GET / HTTP/1.0\r\n\r\n").await.unwrap();
+            socket.read_to_end(&mut Vec::new()).await
+        };
+        let error = server.run(listener, Arc::new(Broken), download).await.unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::ConnectionReset);
     }
 }
