@@ -172,6 +172,36 @@ def test_a_writer_that_continues_after_an_exception_publishes(fs, path):
     assert fs.read_text(path) == "11"
 
 
+@pytest.mark.parametrize("begins", ["before", "after"])
+def test_a_debugger_hides_no_exception_and_misses_no_line(fs, path, begins):
+    lines, before = [], sys.gettrace()
+
+    def debugger(frame, event, argument):
+        if event == "line" and frame.f_code is job.__code__:
+            lines.append(frame.f_lineno - frame.f_code.co_firstlineno)
+        return debugger
+
+    def job(data):
+        file = fs.open(path, "w")
+        if begins == "after":
+            sys._getframe().f_trace = debugger
+            sys.settrace(debugger)
+        file.write("new")
+        file.write(data.lower())
+
+    for data, expected in [(None, "good"), ("er", "newer")]:
+        lines.clear()
+        sys.settrace(debugger if begins == "before" else None)
+        try:
+            with pytest.warns(gabionfs.DiscardedFileWarning) if data is None else contextlib.nullcontext():
+                with contextlib.suppress(AttributeError):
+                    job(data)
+                gc.collect()
+            assert (fs.read_text(path), lines[-2:], sys.gettrace()) == (expected, [5, 6], debugger)
+        finally:
+            sys.settrace(before)
+
+
 def test_only_a_file_outside_a_block_needs_a_trace_function(fs, path):
     def trace_function():
         return sys.gettrace()

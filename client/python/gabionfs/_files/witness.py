@@ -5,9 +5,12 @@ gets an observer in its `f_trace`. A reference to the frame itself would keep th
 
 Python 3.12 reports exceptions to the observers through `sys.monitoring`, which costs nothing in between. Python 3.11
 needs a trace function, which slows the thread down and is removed as soon as no file needs it.
+
+Debuggers and coverage tools use the same hooks. Their functions are wrapped, and still get all their events.
 """
 
 import dis
+import functools
 import os
 import sys
 import threading
@@ -30,6 +33,11 @@ def _stack(frame: FrameType | None) -> Iterator[FrameType]:
 
 def package(frame: FrameType) -> str:
     return str(frame.f_globals.get("__name__")).partition(".")[0]
+
+
+def _is_script(frame: FrameType) -> bool:
+    code = frame.f_code
+    return code.co_name == "<module>" and code.co_filename == vars(sys.modules["__main__"]).get("__file__")
 
 
 class Witness:
@@ -62,7 +70,10 @@ class Witness:
         frames = [frame for frame in _stack(sys._getframe(1)) if package(frame) not in ("fsspec", "gabionfs")]
         # The outer frames of a pool or an event loop catch exceptions that concern no task.
         frames[1:] = [frame for frame in frames[1:] if package(frame) not in sys.stdlib_module_names]
-        if not frames or sys.gettrace() not in (None, _Tracing.function()):
+        # The frames beyond the script belong to a tool that runs it.
+        script = next((at for at, frame in enumerate(frames) if _is_script(frame)), len(frames))
+        del frames[script + 1 :]
+        if not frames:
             return
         if not _start_monitoring():
             self._threads[threading.get_ident()] = _Tracing.start(self)
@@ -96,21 +107,34 @@ class Witness:
         self._has_function_failed |= self.is_alarmed and self._is_error
 
 
+def _forward(function: Callable[..., Any], frame: FrameType, event: str, argument: object) -> Any:
+    """Call another tool's trace function, which may install or remove that of the thread."""
+    local = function(frame, event, argument)
+    _Tracing.resume()
+    return None if local is None else functools.partial(_forward, local)
+
+
 class _Observer:
     """The trace function of one frame."""
 
     def __init__(self, frame: FrameType) -> None:
         self.witnesses: weakref.WeakSet[Witness] = weakref.WeakSet()
         self._frame_id = id(frame)
+        self._other = frame.f_trace
 
     @classmethod
     def of(cls, frame: FrameType) -> "_Observer":
         if not isinstance(observer := frame.f_trace, cls):
+            frame.f_trace_lines &= observer is not None
             frame.f_trace = observer = cls(frame)
-            frame.f_trace_lines = False
         return observer
 
     def __call__(self, frame: FrameType, event: str, argument: Any) -> None:
+        self.note(frame, event, argument)
+        if self._other is not None and (local := _forward(self._other, frame, event, argument)):
+            self._other = local.args[0]
+
+    def note(self, frame: FrameType, event: str, argument: Any) -> None:
         if event == "exception":
             for witness in list(self.witnesses):
                 witness.note_exception(argument[1])
@@ -121,12 +145,14 @@ class _Observer:
                 witness.note_unwinding()
 
     def __del__(self, current_frame: Callable[[], FrameType] = sys._getframe) -> None:
-        """Give a debugger that has replaced this function its line events back."""
+        """If a tool has replaced this function, give it its line events back, and keep observing the frame."""
         frame: FrameType | None = current_frame()
         while frame is not None and id(frame) != self._frame_id:
             frame = frame.f_back
         if frame is not None:
-            frame.f_trace_lines = True
+            frame.f_trace_lines |= self._other is None
+            if active := [witness for witness in self.witnesses if witness.is_active]:
+                self.of(frame).witnesses.update(active)
 
 
 def _start_monitoring() -> bool:
@@ -142,7 +168,7 @@ def _start_monitoring() -> bool:
             def callback(code: object, offset: int, error: BaseException) -> None:
                 frame = current_frame(1)
                 if type(observer := frame.f_trace) is observer_type:
-                    observer(frame, event, (None, error))
+                    observer.note(frame, event, (None, error))
 
             return callback
 
@@ -160,17 +186,28 @@ class _Tracing:
     _local = threading.local()
 
     def __init__(self, first: Witness) -> None:
-        witnesses = {first}
-        set_trace = sys.settrace
-
-        def trace(frame: FrameType, event: str, argument: object) -> None:
-            if not witnesses:
-                set_trace(None)
-
-        self._witnesses, self._function = witnesses, weakref.ref(trace)
+        self._witnesses = {first}
         self._thread = weakref.ref(vars(self._local).setdefault("alive", threading.Event()))
         self._local.tracing = self
+        self._install()
+
+    def _install(self) -> None:
+        witnesses, set_trace, other = self._witnesses, sys.settrace, sys.gettrace()
+
+        def trace(frame: FrameType, event: str, argument: object) -> Any:
+            if not witnesses:
+                set_trace(other)
+            return None if other is None else _forward(other, frame, event, argument)
+
+        self._function = weakref.ref(trace)
         set_trace(trace)
+
+    @classmethod
+    def resume(cls) -> None:
+        """Install the function again if another tool has replaced it."""
+        tracing: _Tracing | None = getattr(cls._local, "tracing", None)
+        if tracing and tracing._witnesses and (sys.gettrace() or False) is not tracing._function():
+            tracing._install()
 
     @classmethod
     def function(cls) -> object:
