@@ -18,7 +18,8 @@ labels: {{ include "gabion.labels" . }}
 {{/* Takes the component of a workload that the rollout watches. */}}
 {{- define "gabion.workloadMetadata" -}}
 {{ include "gabion.metadata" . }}
-annotations: {checksum/release: {{ include "gabion.checksum" (first .) | quote }}}
+annotations:
+  checksum/release: {{ include "gabion.checksum" (first .) | quote }}
 {{- end }}
 
 {{/* Takes the component and the number of a server. */}}

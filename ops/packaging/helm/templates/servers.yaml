@@ -38,7 +38,10 @@ spec:
 ---
 apiVersion: apps/v1
 kind: StatefulSet
+{{- $last := int $values.replicas }}
+{{- range $values.removed }}{{ if has (print "c" (add1 $last)) $values.removed }}{{ $last = add1 $last }}{{ end }}{{ end }}
 metadata: {{- include "gabion.workloadMetadata" $this | nindent 2 }}
+    gabion/removed-up-to: {{ $last | quote }}
 spec:
   serviceName: {{ $name }}
   replicas: {{ include "gabion.text" $values.replicas }}
