@@ -302,7 +302,10 @@ async fn a_lost_directory_costs_only_the_chunks_that_were_in_it() {
             put_small(&store, &new_chunk(new), &content(new, 3000)).await.unwrap();
             for ((n, length), is_readable) in lengths.into_iter().zip(readable).chain([((4, 3000), true)]) {
                 let found = read(&store, &new_chunk(n)).await.ok();
-                assert!(found == is_readable.then(|| content(n, length).to_vec()), "chunk {n} without {lost}");
+                assert!(
+                    found == is_readable.then(|| content(n, length).to_vec()),
+                    "chunk {n} without {lost}"
+                );
             }
             store.close().await;
         }

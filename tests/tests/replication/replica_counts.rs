@@ -93,8 +93,13 @@ fn the_only_intact_replica_is_never_the_surplus_one() {
     cluster.gabion().args(["setrep", "1", "-R", "/d"]).run().ok();
     for (path, bytes) in &files {
         let chunk = cluster.locate(path).extents[0].chunk;
-        until("one replica is left", DEADLINE, || (live(&cluster, chunk) == 1).then_some(()));
-        assert!(cluster.gabion().args(["cat", path]).run().ok().stdout == *bytes, "{path}");
+        until("one replica is left", DEADLINE, || {
+            (live(&cluster, chunk) == 1).then_some(())
+        });
+        assert!(
+            cluster.gabion().args(["cat", path]).run().ok().stdout == *bytes,
+            "{path}"
+        );
     }
 }
 

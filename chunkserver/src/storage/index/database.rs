@@ -84,7 +84,11 @@ pub(super) fn room_to_flush(db: &DB) -> u64 {
 
 /// Opens the index of the disk in `disk_dir` with `open`, unless it has damage that RocksDB would mishandle. An index without any
 /// files counts as damaged, unless it `may_be_new`.
-fn open_with(disk_dir: &Path, may_be_new: bool, open: impl FnOnce(PathBuf) -> Result<DB, rocksdb::Error>) -> Result<Database, DiskError> {
+fn open_with(
+    disk_dir: &Path,
+    may_be_new: bool,
+    open: impl FnOnce(PathBuf) -> Result<DB, rocksdb::Error>,
+) -> Result<Database, DiskError> {
     let (path, threads) = (disk_dir.join(DIR_NAME), Share::take());
     record_files::check(&path).map_err(|error| match error.kind() {
         ErrorKind::InvalidData => index_damaged(disk_dir, error),
