@@ -76,6 +76,22 @@ impl Acl {
         self
     }
 
+    /// Returns an ACL with named entries that allows nobody more than this one or `other` does, if it finds one.
+    pub(super) fn common(&self, other: &Self) -> Option<Self> {
+        let shared = self.named.iter().filter_map(|(who, bits)| Some((who.clone(), bits & other.named.get(who)?)));
+        let common = Self {
+            owner: self.owner & other.owner,
+            group: self.group & other.group,
+            other: self.other & other.other,
+            named: shared.collect(),
+            mask: Some(self.mask? & other.mask?),
+        };
+        let keeps = |(class, name): (Class, &str)| common.named.contains_key(&(class, name.to_owned()));
+        // Linux ignores an ACL whose mask is empty.
+        let denies_alike = common.mask != Some(0) && self.restricted().chain(other.restricted()).all(keeps);
+        (self == other || denies_alike).then_some(common)
+    }
+
     /// Changes the entries that [`Self::mode`] shows.
     pub(super) fn set_mode(&mut self, mode: u32) {
         (self.owner, self.other) = (mode >> 6 & 0o7, mode & 0o7);

@@ -2,7 +2,7 @@
 //!
 //! Nobody gains access unless the user has asked for it, and naming a destination asks for what `cp` would give there.
 
-use super::{ACCESS_BITS, NewEntry, NewMode, OWNER_BITS, Permissions, SETGID, SETUID};
+use super::{ACCESS_BITS, NewEntry, NewMode, OWNER_BITS, Permissions, SETGID, SETUID, STICKY};
 
 /// What the user wants for the permissions of an entry.
 #[derive(Debug, Clone, Copy)]
@@ -11,6 +11,15 @@ pub enum Intent<'a> {
     New(NewMode, Destination<'a>),
     /// The entry gets the permissions of this source, and inherits nothing.
     Preserve(&'a Permissions, Lost),
+    /// An earlier state of the entry comes back. It allows only what both its `old` and its `last` permissions allow.
+    Restore {
+        /// The permissions of that state.
+        old: &'a Permissions,
+        /// The permissions that the entry has now, or had when it was removed.
+        last: &'a Permissions,
+        /// Whether a directory above it [has opened](Permissions::admits_more_than) since.
+        is_exposed: bool,
+    },
 }
 
 /// Where an entry appears.
@@ -40,7 +49,36 @@ pub fn decide(intent: Intent<'_>, kind: NewEntry) -> Permissions {
         Intent::New(asked, Destination::In(directory)) => directory.for_new(kind, asked),
         Intent::New(asked, Destination::Over(replaced)) => replacement(replaced.clone(), asked),
         Intent::Preserve(source, lost) => preserved(source.clone(), kind, lost),
+        Intent::Restore { old, last, is_exposed } => restored(old, last, is_exposed),
     }
+}
+
+fn restored(old: &Permissions, last: &Permissions, is_exposed: bool) -> Permissions {
+    let either = |old: &String, last: &String| if last.is_empty() { old.clone() } else { last.clone() };
+    let group = either(&old.group, &last.group);
+    let [one, other] = [old, last].map(|side| {
+        let lost = Lost { group: side.group != group, ..Lost::default() };
+        preserved(side.clone(), NewEntry::Directory, lost)
+    });
+    let mut both = Permissions {
+        owner: either(&old.owner, &last.owner),
+        group,
+        default_acl: last.default_acl.clone(),
+        windows_acl: last.windows_acl.clone().or_else(|| old.windows_acl.clone()),
+        // The sticky bit is the only one that takes a permission away.
+        ..Permissions::of_mode(one.stored_mode() & other.stored_mode() | (old.mode | last.mode) & STICKY)
+    };
+    if let Some(acl) = one.acl().zip(other.acl()).and_then(|(one, other)| one.common(other)) {
+        both.set_acl(acl);
+    }
+    if old.owner != last.owner {
+        both.mode &= !SETUID;
+    }
+    let has_two_windows_acls = old.windows_acl.is_some() && old.windows_acl != both.windows_acl;
+    if is_exposed || has_two_windows_acls {
+        both.set_mode(both.mode & (OWNER_BITS | !ACCESS_BITS));
+    }
+    both
 }
 
 fn replacement(mut kept: Permissions, asked: NewMode) -> Permissions {
@@ -121,6 +159,40 @@ mod tests {
         assert_eq!(over(NewMode::create(NewEntry::File, 0)), owned(0o700));
         assert_eq!(over(NewMode::copy(&owned(0o664), NewEntry::File, 0)), owned(0o700));
         assert_eq!(over(NewMode::chosen(0o4644)), owned(0o644));
+    }
+
+    #[test]
+    fn a_restore_allows_nobody_more_than_either_state() {
+        let acls = [
+            "u::rw,g::r,o::r",
+            "u::rwx,g::-,o::r",
+            "u::rw,g::rw,o::-",
+            "u::rw,u:eve:-,g::r,o::r",
+            "u::rw,u:eve:rw,g::r,o::-",
+            "u::rw,u:eve:w,g::w,m::w,o::r",
+            "u::rw,u:eve:r,g::r,m::r,o::r",
+            "u::rw,u:eve:r,g::-,g:art:rw,o::-",
+            "u::rw,g::r,g:art:-,o::r",
+        ];
+        let in_group = |group: &str| acls.map(|acl| Permissions { group: group.to_owned(), ..with_acl(acl) });
+        let all = [in_group("lab"), in_group("art")].concat();
+        let mut accounts = Vec::new();
+        for name in ["ann", "eve", "bob"] {
+            for groups in ["", "lab", "art", "lab art"] {
+                let groups = groups.split_whitespace().map(str::to_owned).collect();
+                accounts.push(crate::permissions::Account { names: vec![name.to_owned()], groups });
+            }
+        }
+        for (old, last) in all.iter().flat_map(|old| all.iter().map(move |last| (old, last))) {
+            let restore = |is_exposed| decide(Intent::Restore { old, last, is_exposed }, NewEntry::File);
+            let both = restore(false);
+            assert!(old != last || both == *old, "{old:?} became {both:?}");
+            assert_eq!(restore(true).mode() & 0o077, 0);
+            for (account, bit) in accounts.iter().flat_map(|account| [1, 2, 4].map(|bit| (account, bit))) {
+                let is_allowed = old.allows(account, bit) && last.allows(account, bit);
+                assert!(is_allowed || !both.allows(account, bit), "{account:?} {bit} {old:?} {last:?}");
+            }
+        }
     }
 
     #[test]

@@ -207,6 +207,14 @@ impl Permissions {
         new
     }
 
+    /// Returns whether a directory with these permissions may let somebody pass whom its `former` ones kept out.
+    #[must_use]
+    pub fn admits_more_than(&self, former: &Self) -> bool {
+        let (is_open, was_open) = (self.mode & 0o011, former.stored_mode() & 0o011);
+        let has_same_entries = (&self.group, &self.acl) == (&former.group, &former.acl);
+        is_open != 0 && was_open != 0o011 && (is_open & !former.mode != 0 || !has_same_entries)
+    }
+
     /// Returns whether these permissions may allow someone more than the `former` ones. A change of the owner does not count.
     #[must_use]
     pub fn may_widen(&self, former: &Self) -> bool {
