@@ -59,6 +59,9 @@ fn plain(
             parents,
             modified_ms,
         }),
+        EditAction::Restore {
+            what, replace: false, ..
+        } => Op::Restore { what, to: Some(path) },
         EditAction::UpdateTarget => match update.changes.pop() {
             Some(change) => Op::ChangeAttributes { path, change },
             None => Op::SetAttributes {

@@ -49,6 +49,7 @@ fn edit_may_be_audited(edit: &Edit) -> bool {
         | EditAction::Trash { .. }
         | EditAction::Rename { .. }
         | EditAction::Exchange { .. }
+        | EditAction::Restore { .. }
         | EditAction::Version(_) => true,
         EditAction::CreateFile { options, .. } => options.replace && may_exist,
         EditAction::Copy { replace, .. } | EditAction::Link { replace, .. } => *replace && may_exist,

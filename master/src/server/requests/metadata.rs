@@ -81,6 +81,12 @@ impl Master {
                 });
                 self.read_listing(view, list).await
             }
+            MetadataRead::ListTrashed { after } => {
+                let list = reading("list", query, grantor, move |view, query| {
+                    metadata::list_trashed(view, query, after.as_deref(), PAGE_BYTES_MAX).map(Response::MetadataPage)
+                });
+                self.read_listing(view, list).await
+            }
             MetadataRead::Open { session } => {
                 let issuer = self.issuer(asker);
                 let open = reading("read", query, grantor, move |view, query| {

@@ -31,7 +31,7 @@ fn query_rule(query: &Query) -> Rule {
         | Is::TrashBelow { .. } | Is::LocateEach { .. } => Rule::Paths,
         Is::Metadata(query) => match query.read {
             MetadataRead::Stat | MetadataRead::Walk | MetadataRead::List { .. } | MetadataRead::ListStored { .. }
-            | MetadataRead::Open { .. } | MetadataRead::Version { .. } => Rule::Paths,
+            | MetadataRead::Open { .. } | MetadataRead::Version { .. } | MetadataRead::ListTrashed { .. } => Rule::Paths,
         },
     }
 }
@@ -45,7 +45,7 @@ pub(crate) fn edit_need(action: &EditAction) -> Need {
         | Is::CreateUnnamed { .. } => Need::WRITE,
         Is::Mkdir { .. } | Is::Symlink { .. } | Is::CreateFile { .. } | Is::Commit { .. } | Is::Compose { .. }
         | Is::CopyRange(_) | Is::Rename { .. } | Is::Remove | Is::RemoveAll | Is::MoveToTrash | Is::Trash { .. }
-        | Is::Copy { .. } | Is::Link { .. }
+        | Is::Copy { .. } | Is::Link { .. } | Is::Restore { .. }
         | Is::HardLink { .. } | Is::CreateSpecial { .. } | Is::Exchange { .. } | Is::Version(_) => Need::Name,
     }
 }

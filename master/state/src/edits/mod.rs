@@ -8,10 +8,12 @@
 //! | module | subject |
 //! |---|---|
 //! | `mutations` | lists of edits that carry their sender's time |
+//! | `restores` | taking an entry out of the trash, and the times and settings of a restored entry |
 //! | `sharing` | copying a range into an existing file by reference |
 //! | `version_actions` | deleting a version, adding a delete marker, and the steps of large moves and restores |
 
 pub(crate) mod mutations;
+mod restores;
 pub(crate) mod sharing;
 pub(crate) mod version_actions;
 
@@ -348,6 +350,10 @@ fn act(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, target: &Target, wall_m
             }
             exchange::run(tx, path?, &other)
         }
+        EditAction::Restore { what, ino, replace } => {
+            let may_link = edit.options.attributes == AttributeUpdate::default();
+            restores::install(tx, (what, *ino), path?, *replace, may_link)
+        }
         EditAction::Share(range) => {
             let file = found()?;
             shared_bytes = sharing::share(tx, file, range, edit.options.no_symlinks, wall_ms)?;
@@ -417,5 +423,5 @@ fn update(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, update: &AttributeUpdate) ->
     if ends_draft {
         drafts::end(tx, ino)?;
     }
-    Ok(())
+    restores::update(tx, ino, &update.changes)
 }

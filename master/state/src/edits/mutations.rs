@@ -84,6 +84,7 @@ fn creates_inode(action: &EditAction) -> Result<bool, Refusal> {
         | Is::Copy { .. }
         | Is::Link { .. }
         | Is::UpdateTarget
+        | Is::Restore { .. }
         | Is::Mkdir { parents: true, .. } => Err(Refusal::NotMutation),
         Is::CreateFile { options, .. } if options.parents => Err(Refusal::NotMutation),
         Is::Mkdir { .. }

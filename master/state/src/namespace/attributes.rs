@@ -129,6 +129,8 @@ fn apply(
         | AttributeChange::InheritGroup
         | AttributeChange::Inherit { .. }
         | AttributeChange::Implicit
+        | AttributeChange::Times { .. }
+        | AttributeChange::SettingsOf(_)
         | AttributeChange::Imported { .. }
         | AttributeChange::RequireInode(_)
         | AttributeChange::Versions(_) => {}

@@ -169,24 +169,23 @@ pub(crate) fn find(rows: &dyn Rows, what: &TrashRef) -> Result<(Ino, TrashRecord
     Err(Refusal::NotInTrash { what: what.clone() }.into())
 }
 
-/// Restores a removed inode to the path `to`, or to its former path if that is `None`.
-pub(crate) fn restore(tx: &mut Tx<'_>, what: &TrashRef, to: Option<&FsPath>) -> Result<Outcome, ApplyError> {
+/// Returns the inode that `what` names and the path that it had, if the sender may restore it.
+pub(crate) fn restorable(rows: &dyn Rows, what: &TrashRef) -> Result<(Found, FsPath), ApplyError> {
     let (found, from) = match what {
-        TrashRef::Within { path, at_ms } => (trashed_trees::require(tx.rows(), path, *at_ms)?, path.clone()),
+        TrashRef::Within { path, at_ms } => (trashed_trees::require(rows, path, *at_ms)?, path.clone()),
         TrashRef::Ino(_) | TrashRef::Path(_) => {
-            let (ino, removal) = find(tx.rows(), what)?;
-            let from = removal.path.clone();
-            (
-                Found {
-                    ino,
-                    entry: None,
-                    removal,
-                },
-                from,
-            )
+            let (ino, removal) = find(rows, what)?;
+            let (from, entry) = (removal.path.clone(), None);
+            (Found { ino, entry, removal }, from)
         }
     };
-    require_right(tx.rows(), &from)?;
+    require_right(rows, &from)?;
+    Ok((found, from))
+}
+
+/// Restores a removed inode to the path `to`, or to its former path if that is `None`.
+pub(crate) fn restore(tx: &mut Tx<'_>, what: &TrashRef, to: Option<&FsPath>) -> Result<Outcome, ApplyError> {
+    let (found, from) = restorable(tx.rows(), what)?;
     let to = &symlinks::resolve_writable(tx.rows(), to.unwrap_or(&from), FinalSymlink::Keep, Need::Name)?;
     let (above, name) = to.parent_and_name().ok_or(Refusal::Root)?;
     let parent = names::find_directory(tx.rows(), &above).map_err(|error| match error {

@@ -2,7 +2,7 @@
 
 use gabion_protocol::access::hidden::HIDDEN_PREFIX;
 use gabion_protocol::ids::Ino;
-use gabion_protocol::limits::{LISTED_ATTRIBUTES_BYTES_MAX, SNAPSHOT_DIRECTORY};
+use gabion_protocol::limits::{LIST_PAGE_MAX, LISTED_ATTRIBUTES_BYTES_MAX, SNAPSHOT_DIRECTORY};
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{
     AttributeFilter, Attributes, Computed, DirectorySettings, FileTime, Metadata, MetadataPage, MetadataQuery,
@@ -20,7 +20,7 @@ use crate::history::{self, lookup};
 use crate::migrate::levels::{Added, predates};
 use crate::namespace::snapshots::{self, ResolvedEntry};
 use crate::namespace::symlinks::{self, FinalSymlink};
-use crate::namespace::{arrival, revisions};
+use crate::namespace::{arrival, revisions, trashed_trees};
 use crate::store::key::{
     self, AttributesKey, Delegation, DelegationKey, DentryKey, Inode, InodeKey, Key as _, Parent, Total, TotalKey,
 };
@@ -303,6 +303,32 @@ pub fn list_stored(
     }
 }
 
+/// Answers [`MetadataRead::ListTrashed`] with at most `bytes_max` encoded bytes.
+///
+/// # Errors
+/// [`Refusal::NotInTrash`], or [`ReadError::Rows`].
+pub fn list_trashed(
+    rows: &dyn Rows,
+    query: &MetadataQuery,
+    after: Option<&str>,
+    bytes_max: usize,
+) -> Result<MetadataPage, ReadError> {
+    let directory = trashed_trees::locate(rows, query.base)?.0.ino;
+    let after = after.map(|name| DentryKey::new(directory, name));
+    let names = key::scan_after(rows, &DentryKey::prefix(directory), after.as_ref(), LIST_PAGE_MAX)?;
+    let (mut entries, mut bytes, more) = (Vec::new(), 0, names.len() == LIST_PAGE_MAX);
+    for (DentryKey { name, .. }, dentry) in names {
+        let place = Place::read(rows, dentry.ino, None)?.named(directory, &name);
+        let found = of_place(rows, &name, &place, &query.filter)?;
+        bytes += encode(&found).len();
+        if bytes > bytes_max && !entries.is_empty() {
+            return Ok(MetadataPage { entries, more: true });
+        }
+        entries.push(found);
+    }
+    Ok(MetadataPage { entries, more })
+}
+
 /// Refuses a query that forbids symlinks and would follow one.
 ///
 /// # Errors
@@ -310,7 +336,7 @@ pub fn list_stored(
 pub fn check_symlinks(rows: &dyn Rows, query: &MetadataQuery) -> Result<(), ReadError> {
     let last = match query.read {
         _ if !query.no_symlinks => return Ok(()),
-        MetadataRead::Walk => return Ok(()),
+        MetadataRead::Walk | MetadataRead::ListTrashed { .. } => return Ok(()),
         MetadataRead::Stat | MetadataRead::Open { .. } if query.path.is_root() => return Ok(()),
         MetadataRead::Stat | MetadataRead::Version { .. } => FinalSymlink::Keep,
         MetadataRead::List { .. } | MetadataRead::ListStored { .. } | MetadataRead::Open { .. } => FinalSymlink::Follow,

@@ -363,6 +363,7 @@ fn edit_rules(edit: &Edit) -> Rules<'_> {
         EditAction::CreateSpecial { .. } => on("create ", &edit.path).needs_space(),
         EditAction::CreateUnnamed { .. } => on("create an unnamed file in directory ", &edit.base).needs_space(),
         EditAction::Exchange { other, .. } => on("exchange ", other).and(" and ", &edit.path).needs_space(),
+        EditAction::Restore { what, .. } => on("restore ", what).needs_space().needs_upgrade(true),
         EditAction::Share(_) => on("copy into file ", &edit.base).needs_space(),
         EditAction::Version(action) => match action {
             VersionAction::Update(_) => on("change ", &edit.path).needs_space(),
@@ -389,8 +390,6 @@ fn copy_rules<'a>(sources: &'a [FsPath], to: &'a FsPath) -> Rules<'a> {
 
 /// Returns whether the previous release does not know `change`.
 fn is_new(change: &AttributeChange) -> bool {
-    matches!(
-        change,
-        AttributeChange::Versions(VersionChange::EndDraft | VersionChange::Expiry(_))
-    ) || matches!(change, AttributeChange::Implicit)
+    use AttributeChange::{Implicit, SettingsOf, Times, Versions};
+    matches!(change, Implicit | Times { .. } | SettingsOf(_) | Versions(VersionChange::EndDraft | VersionChange::Expiry(_)))
 }

@@ -39,7 +39,7 @@ pub(crate) mod rules;
 pub(crate) mod settings;
 pub(crate) mod stand_ins;
 pub(crate) mod succession;
-mod successors;
+pub(crate) mod successors;
 pub(crate) mod transfer;
 mod trees;
 

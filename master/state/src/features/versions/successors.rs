@@ -40,7 +40,7 @@ pub(super) fn take_mode_and_time(tx: &mut Tx<'_>, source: Ino, successor: Ino) -
 }
 
 /// Hands the settings of `source` to `successor` at `path`, unless that has its own.
-pub(super) fn take_settings(tx: &mut Tx<'_>, source: Ino, (successor, path): (Ino, &FsPath)) -> Result<(), ApplyError> {
+pub(crate) fn take_settings(tx: &mut Tx<'_>, source: Ino, (successor, path): (Ino, &FsPath)) -> Result<(), ApplyError> {
     if let (Some(quota), None) = (tx.get(&QuotaKey(source))?, tx.get(&QuotaKey(successor))?) {
         quotas::set(tx, path, QuotaChange::Set(quota))?;
     }

@@ -257,6 +257,7 @@ impl Tree {
             | EditAction::Trash { .. }
             | EditAction::Copy { .. }
             | EditAction::Link { .. }
+            | EditAction::Restore { .. }
             | EditAction::UpdateTarget => return None,
         }
         if let Some(file) =

@@ -116,3 +116,20 @@ fn golden_imports_and_sign_ins() {
         [" 10016101010167"]
     );
 }
+
+#[test]
+fn golden_restores() {
+    let restore = master::EditAction::Restore {
+        what: master::TrashRef::Ino(Ino(7)),
+        ino: Ino(8),
+        replace: true,
+    };
+    assert_eq!(lines("", &[restore]), [" 1900070801"]);
+    let times = master::AttributeChange::Times {
+        modified: master::FileTime::new(1, 3),
+        accessed: master::FileTime::new(2, 5),
+    };
+    let settings = master::AttributeChange::SettingsOf(crate::FsPath::root());
+    assert_eq!(lines("", &[times, settings]), [" 0e02030405", " 0f012f"]);
+    assert_eq!(lines("", &[master::MetadataRead::ListTrashed { after: None }]), [" 0600"]);
+}

@@ -2,8 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::posix::FileTime;
 use super::versions::VersionChange;
 use crate::ids::Ino;
+use crate::path::FsPath;
 
 /// Owner, group and extended attributes of a file or directory.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -91,6 +93,16 @@ pub enum AttributeChange {
     },
     /// If the edit creates a directory, makes that [`super::metadata::DirectoryUse::Implicit`]. This needs feature level 6.
     Implicit,
+    /// Sets the times to the nanosecond. This needs feature level 6.
+    Times {
+        /// The modification time.
+        modified: FileTime,
+        /// The access time.
+        accessed: FileTime,
+    },
+    /// Gives the directory that the edit creates the quota and the policies of this directory in a snapshot. A quota that the
+    /// snapshot exceeds is left out. This needs feature level 6.
+    SettingsOf(FsPath),
 }
 
 impl From<VersionChange> for AttributeChange {

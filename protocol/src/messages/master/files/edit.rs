@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::versions::{VersionAction, VersionChange};
 use crate::ids::{Ino, UploadGeneration};
 use crate::messages::master::{
-    Allocation, AttributeChange, FileVersion, Metadata, Seal, SharedRange, SpecialFile, UploadOptions,
+    Allocation, AttributeChange, FileVersion, Metadata, Seal, SharedRange, SpecialFile, TrashRef, UploadOptions,
 };
 use crate::path::FsPath;
 
@@ -159,6 +159,17 @@ pub enum EditAction {
     /// Does what [`Self::Update`] does, but follows a symlink at the place. As with `chown`, a new owner or group clears the
     /// setuid and setgid bits of a file.
     UpdateTarget,
+    /// Takes an entry out of the trash, and puts it at the place. The copy that stands for a hard link becomes that link again,
+    /// unless the file has changed or the edit sets attributes.
+    Restore {
+        /// The entry.
+        what: TrashRef,
+        /// The inode that the entry must have.
+        ino: Ino,
+        /// Whether a file or symlink may be replaced. A directory at the place stays, and takes over the quota and the policies
+        /// of the entry, which must be an empty directory.
+        replace: bool,
+    },
 }
 
 /// A range of a file that is copied. The masters see no bytes, so they can give each extent of the copy a CRC only if the range

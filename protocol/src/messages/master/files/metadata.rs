@@ -353,4 +353,9 @@ pub enum MetadataRead {
         /// The version; the newest if `None`.
         id: Option<super::versions::VersionId>,
     },
+    /// A page of the base, which is a directory in the trash. It needs feature level 6. Answer: `Response::MetadataPage`.
+    ListTrashed {
+        /// The name after which the page begins; from the first if `None`.
+        after: Option<String>,
+    },
 }

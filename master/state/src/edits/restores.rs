@@ -1,0 +1,117 @@
+//! What a restore needs from the masters. The client plans it, and sends one conditional edit for each entry.
+
+use gabion_protocol::access::Right;
+use gabion_protocol::ids::Ino;
+use gabion_protocol::limits::HARD_LINKS_MAX;
+use gabion_protocol::messages::master::{AttributeChange, AttributeFilter, AuditAction, Computed, TrashRef};
+use gabion_protocol::path::FsPath;
+
+use crate::access::inodes;
+use crate::features::policies;
+use crate::features::versions::successors;
+use crate::history::lookup;
+use crate::namespace::snapshots::{self, ResolvedEntry};
+use crate::namespace::symlinks::FinalSymlink;
+use crate::namespace::trashed_trees::Found;
+use crate::namespace::{audit, entries, names, quotas, trash};
+use crate::read::metadata;
+use crate::store::key::{self, Dentry, DentryKey, Inode, InodeKey};
+use crate::store::reply::{Outcome, Refusal};
+use crate::store::rows::RowsError;
+use crate::store::tx::{ApplyError, Tx};
+
+/// Carries out an `EditAction::Restore` at the path `to`, which has no symlinks.
+pub(super) fn install(
+    tx: &mut Tx<'_>,
+    (what, ino): (&TrashRef, Ino),
+    to: &FsPath,
+    replace: bool,
+    may_link: bool,
+) -> Result<Outcome, ApplyError> {
+    let (found, from) = trash::restorable(tx.rows(), what)?;
+    if found.ino != ino {
+        return Err(Refusal::NotInTrash { what: what.clone() }.into());
+    }
+    let (above, name) = to.parent_and_name().ok_or(Refusal::Root)?;
+    let parent = names::find_directory(tx.rows(), &above)?;
+    let is_directory = tx.require(&InodeKey(ino))?.is_directory();
+    match tx.get(&DentryKey::new(parent, name))? {
+        Some(Dentry { ino: heir, directory: true, .. }) if replace && is_directory && entries::is_empty(tx.rows(), ino)? => {
+            successors::take_settings(tx, ino, (heir, to))?;
+            discard(tx, &found, (&from, to))?;
+            return names::answer(tx, to, heir);
+        }
+        Some(taken) if replace && !is_directory && !taken.directory => {
+            names::discard(tx, taken.ino, to, AuditAction::Replace)?;
+        }
+        Some(_) => return Err(Refusal::PlaceTaken { path: to.clone() }.into()),
+        None => {}
+    }
+    if let Some((file, inode)) = original(tx, &found)?.filter(|_| may_link && from == *to) {
+        discard(tx, &found, (&from, to))?;
+        names::link(tx, parent, name, file, inode)?;
+        return names::answer(tx, to, file);
+    }
+    trash::put_back(tx, &found, (&from, to), parent)?;
+    names::answer(tx, to, ino)
+}
+
+/// Returns the file of which `found` is a copy, if that is unchanged and the sender could give it another name.
+fn original(tx: &Tx<'_>, found: &Found) -> Result<Option<(Ino, Inode)>, RowsError> {
+    let origin = found.removal.origin.as_ref().filter(|_| found.entry.is_none());
+    if let Some(version) = origin.and_then(|origin| origin.original)
+        && let Some(inode) = tx.get(&InodeKey(version.ino))?
+        && inode.generation == version.generation
+        && inode.names().count() < HARD_LINKS_MAX
+        && names::hangs_under_root(tx.rows(), &inode)?
+        && inodes::allows(tx.rows(), version.ino, Right::Write)?
+    {
+        return Ok(Some((version.ino, inode)));
+    }
+    Ok(None)
+}
+
+/// Deletes an entry of the trash for which another inode stands at the path `to`.
+fn discard(tx: &mut Tx<'_>, found: &Found, (from, to): (&FsPath, &FsPath)) -> Result<(), ApplyError> {
+    let (inode, weight) = trash::take(tx, found)?;
+    audit::record(tx, AuditAction::Restore, (from, Some(to)), weight)?;
+    Ok(entries::release(tx, found.ino, inode, from)?)
+}
+
+/// Applies those `changes` of the inode `ino` that only restores make.
+pub(super) fn update(tx: &mut Tx<'_>, ino: Ino, changes: &[AttributeChange]) -> Result<(), ApplyError> {
+    for change in changes {
+        if let AttributeChange::Times { modified, accessed } = *change {
+            names::set_mode_and_time(tx, ino, None, Some(modified))?;
+            let mut inode = tx.require(&InodeKey(ino))?;
+            inode.posix.accessed = Some(accessed);
+            tx.put_changed(ino, &mut inode);
+        }
+        if let AttributeChange::SettingsOf(source) = change {
+            copy_settings(tx, source, ino)?;
+        }
+    }
+    Ok(())
+}
+
+/// Gives the new `directory` the settings of `source`. Only an operator can have made them, so this needs no further right.
+fn copy_settings(tx: &mut Tx<'_>, source: &FsPath, directory: Ino) -> Result<(), ApplyError> {
+    let is_new = key::get(tx.base(), &InodeKey(directory))?.is_none() && tx.require(&InodeKey(directory))?.is_directory();
+    let place = match snapshots::resolve(tx.rows(), source, FinalSymlink::Keep)? {
+        ResolvedEntry::Entry(place) if is_new && place.at.is_some() => place,
+        _ => return Err(Refusal::Malformed.into()),
+    };
+    let filter = AttributeFilter::computed::<&str>(&[Computed::Settings], []);
+    let old = metadata::of_place(tx.rows(), "", &place, &filter)?;
+    let Some(settings) = old.settings else { return Ok(()) };
+    let fits = |limit: Option<u64>, used| limit.is_none_or(|limit| used <= limit);
+    let quota = settings.quota;
+    let quota = quota.filter(|quota| fits(quota.bytes, old.entry.length) && fits(quota.entries, old.entry.children));
+    quotas::replace(tx, directory, quota)?;
+    // The number of policies is limited, so a team must not multiply those that are in use.
+    if inodes::allows(tx.rows(), Ino::ROOT, Right::Write)? || lookup::path_of(tx.rows(), place.ino)?.is_none() {
+        policies::set(tx, directory, settings.erasure.as_ref())?;
+        policies::set(tx, directory, settings.storage.as_ref())?;
+    }
+    Ok(())
+}
