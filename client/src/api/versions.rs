@@ -12,11 +12,9 @@ pub use gabion_protocol::messages::master::{
 };
 use gabion_protocol::messages::master::{EditAction, MetadataRead, Query, Response, VersionAction};
 
-use crate::api::namespace::file_by_file::setting;
 use crate::base::error::{Context as _, unpack};
-use crate::connections::masters::verbatim;
 use crate::{
-    At, AttributeFilter, ChangeOptions, Client, Error, ErrorCode, FileReader, FsPath, Ino, KeptIn, KeyQuery, Metadata,
+    At, AttributeFilter, ChangeOptions, Client, Error, ErrorCode, FileReader, FsPath, Ino, KeyQuery, Metadata,
 };
 
 /// How often a call looks for a version that other clients keep moving.
@@ -163,37 +161,5 @@ impl Client {
             }
             query.after = page.next;
         }
-    }
-
-    /// Copies the version `id` at `path` to `to` by reference, with its owner and its attributes, and applies `options` in the same step.
-    /// If `to` is `path`, the copy becomes the newest version, and missing directories above it come back as with
-    /// [`Self::recreate_directories`].
-    ///
-    /// # Errors
-    /// [`ErrorCode::InvalidArgument`] for a delete marker; otherwise as [`Self::copy_version`].
-    pub async fn restore_version(
-        &self,
-        path: &FsPath,
-        id: VersionId,
-        to: &FsPath,
-        mut options: ChangeOptions,
-    ) -> Result<Metadata, Error> {
-        let (stored, found) = self
-            .at(Ino::ROOT)
-            .find_version(path, Some(id), AttributeFilter::All)
-            .await?;
-        if found.version_info().is_some_and(|version| version.is_marker) {
-            let message = format!("cannot restore {path}: version {id} is a delete marker");
-            return Err(Error::new(ErrorCode::InvalidArgument, message));
-        }
-        if let Some((above, _)) = path.parent_and_name().filter(|_| to == path) {
-            self.recreate_directories(&above, KeptIn::Versions, existed_since_ms(&found))
-                .await?;
-        }
-        options
-            .attributes
-            .changes
-            .splice(..0, setting(found.attributes.clone()));
-        verbatim(self.copy_version(&stored, &found, to, options)).await
     }
 }

@@ -23,7 +23,7 @@ pub enum Event<'a> {
     },
     /// The phase is over.
     PhaseEnded,
-    /// Work on a file starts. A snapshot restore reports its whole tree as one file.
+    /// Work on a file starts. A restore reports its whole tree as one file.
     #[non_exhaustive]
     FileStarted {
         /// Identifies the file in later events.

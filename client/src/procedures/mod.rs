@@ -5,8 +5,8 @@
 //! | [`upload`], [`download`] | copy files and trees between this machine and the cluster |
 //! | [`sync`] | make one tree like another, and transfer only the differences |
 //! | [`compare`] | find the differences between a local tree and one on the cluster |
-//! | [`snapshot`] | list the changes since a snapshot, or restore it |
-//! | [`versions`] | return a versioned tree to its state at a given time |
+//! | [`snapshot`] | list the changes since a snapshot |
+//! | [`restore`] | bring back an earlier state from a snapshot, the trash or versions |
 //! | [`mirror`] | keep a directory up to date with one in another cluster |
 //! | [`backup`] | back up the masters' metadata |
 //! | [`salvage`] | rebuild files from chunks that the masters have lost |
@@ -44,7 +44,7 @@ mod filter;
 pub mod mirror;
 mod next_step;
 mod outcome;
-mod permissions;
+pub mod restore;
 #[doc(hidden)]
 pub mod root_rotation;
 pub mod salvage;
@@ -55,7 +55,6 @@ mod tree;
 #[doc(hidden)]
 pub mod upgrade;
 pub mod upload;
-pub mod versions;
 
 pub use control::{Control, Event};
 pub use filter::Filter;
@@ -68,7 +67,6 @@ pub use tree::place::{Place, Route};
 /// Parts that the `gabion` command also uses for its other verbs. They are no part of the stable API.
 #[doc(hidden)]
 pub mod parts {
-    pub use super::permissions::unknown_directory_warning;
     pub use super::transfer::apply::with_advice;
     pub use super::transfer::fetch::not_resumable;
     pub use super::transfer::targets::Targets;
@@ -93,12 +91,16 @@ mod tests {
             drop(transfer.apply(control).await?);
             compare::trees(client, local, path, &Default::default(), control).await?;
             snapshot::diff(client, path, path, control, |_| Ok::<_, Error>(())).await?;
-            let restore = snapshot::plan_restore(client, path, "", &Default::default()).await?;
-            restore.preview(control, |_| Ok::<_, Error>(())).await?;
-            drop(restore.apply(control).await?);
-            let restore = versions::plan_restore(client, path, 0, &Default::default()).await?;
-            restore.preview(control, |_, _| Ok::<_, Error>(())).await?;
-            drop(restore.apply(control).await?);
+            let source = restore::Source::Version {
+                path: path.clone(),
+                id: None,
+            };
+            drop(
+                restore::plan(client, &source, &Default::default(), control)
+                    .await?
+                    .apply(control)
+                    .await?,
+            );
             drop(backup::create(client, local, None, control).await?);
             let salvage = salvage::plan(client, path, &Default::default()).await?;
             drop(salvage.preview(control, |_| Ok::<_, Error>(())).await?);

@@ -5,7 +5,8 @@ use std::time::Instant;
 use anyhow::{Result, ensure};
 use futures_util::future::try_join_all;
 use gabion_client::procedures::Control;
-use gabion_client::procedures::snapshot::{RestoreOptions, diff, plan_restore};
+use gabion_client::procedures::restore::{self, Source};
+use gabion_client::procedures::snapshot::diff;
 use gabion_client::terminal::Columns;
 use gabion_client::{Client, Config, CopyOptions, FsPath, snapshot_path};
 
@@ -146,7 +147,11 @@ async fn diff_and_restore(clients: &[Client], top: &FsPath, arguments: &Snapshot
     };
     diff(client, &snapshot_path(top, "s")?, top, &control, count).await?;
     let compared = Instant::now();
-    let restored = plan_restore(client, top, "s", &RestoreOptions::default())
+    let source = Source::Snapshot {
+        path: top.clone(),
+        name: "s".to_owned(),
+    };
+    let restored = restore::plan(client, &source, &restore::Options::default(), &control)
         .await?
         .apply(&control)
         .await?

@@ -23,6 +23,19 @@ pub struct Acl {
 }
 
 impl Acl {
+    /// Returns the ACL that says the same as `mode`.
+    #[must_use]
+    pub fn of_mode(mode: u32) -> Self {
+        let (owner, group, other) = (mode >> 6 & 0o7, mode >> 3 & 0o7, mode & 0o7);
+        Self {
+            owner,
+            group,
+            other,
+            named: BTreeMap::new(),
+            mask: None,
+        }
+    }
+
     /// Returns whether the ACL says more than a mode can.
     #[must_use]
     pub fn is_extended(&self) -> bool {
@@ -78,7 +91,10 @@ impl Acl {
 
     /// Returns an ACL with named entries that allows nobody more than this one or `other` does, if it finds one.
     pub(super) fn common(&self, other: &Self) -> Option<Self> {
-        let shared = self.named.iter().filter_map(|(who, bits)| Some((who.clone(), bits & other.named.get(who)?)));
+        let shared = self
+            .named
+            .iter()
+            .filter_map(|(who, bits)| Some((who.clone(), bits & other.named.get(who)?)));
         let common = Self {
             owner: self.owner & other.owner,
             group: self.group & other.group,

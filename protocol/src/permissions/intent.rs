@@ -57,7 +57,10 @@ fn restored(old: &Permissions, last: &Permissions, is_exposed: bool) -> Permissi
     let either = |old: &String, last: &String| if last.is_empty() { old.clone() } else { last.clone() };
     let group = either(&old.group, &last.group);
     let [one, other] = [old, last].map(|side| {
-        let lost = Lost { group: side.group != group, ..Lost::default() };
+        let lost = Lost {
+            group: side.group != group,
+            ..Lost::default()
+        };
         preserved(side.clone(), NewEntry::Directory, lost)
     });
     let mut both = Permissions {
@@ -174,13 +177,21 @@ mod tests {
             "u::rw,u:eve:r,g::-,g:art:rw,o::-",
             "u::rw,g::r,g:art:-,o::r",
         ];
-        let in_group = |group: &str| acls.map(|acl| Permissions { group: group.to_owned(), ..with_acl(acl) });
+        let in_group = |group: &str| {
+            acls.map(|acl| Permissions {
+                group: group.to_owned(),
+                ..with_acl(acl)
+            })
+        };
         let all = [in_group("lab"), in_group("art")].concat();
         let mut accounts = Vec::new();
         for name in ["ann", "eve", "bob"] {
             for groups in ["", "lab", "art", "lab art"] {
                 let groups = groups.split_whitespace().map(str::to_owned).collect();
-                accounts.push(crate::permissions::Account { names: vec![name.to_owned()], groups });
+                accounts.push(crate::permissions::Account {
+                    names: vec![name.to_owned()],
+                    groups,
+                });
             }
         }
         for (old, last) in all.iter().flat_map(|old| all.iter().map(move |last| (old, last))) {
@@ -190,7 +201,10 @@ mod tests {
             assert_eq!(restore(true).mode() & 0o077, 0);
             for (account, bit) in accounts.iter().flat_map(|account| [1, 2, 4].map(|bit| (account, bit))) {
                 let is_allowed = old.allows(account, bit) && last.allows(account, bit);
-                assert!(is_allowed || !both.allows(account, bit), "{account:?} {bit} {old:?} {last:?}");
+                assert!(
+                    is_allowed || !both.allows(account, bit),
+                    "{account:?} {bit} {old:?} {last:?}"
+                );
             }
         }
     }

@@ -122,7 +122,7 @@ fn a_failed_truncation_of_a_replaced_file_does_not_fail_an_unused_descriptor() {
 }
 
 #[test]
-fn a_restore_warns_if_it_may_reopen_access() {
+fn a_restore_reopens_access_only_on_request() {
     needs!();
     let cluster = Cluster::borrowed();
     let mount = Mount::start(&cluster, &[]);
@@ -131,19 +131,15 @@ fn a_restore_warns_if_it_may_reopen_access() {
         gabion snapshot create /d@s; echo new > d/rewritten; gabion chown bob /d/owned
         chmod 600 d/closed d/rewritten; chmod 666 d/opened; chmod 700 d/private",
     );
-    for (flag, count) in [("-n", 4), ("-q", 4), ("-q", 0)] {
-        let told = mount.run(&format!("gabion snapshot restore {flag} /d@s 2>&1 >/dev/null"));
-        assert_eq!(told.matches("may reopen access").count(), count, "{told}");
-        for (name, change) in [
-            ("closed", "mode 600 becomes 644"),
-            ("rewritten", "mode 600 becomes 644"),
-            ("private", "mode 700 becomes 755"),
-            ("owned", "owner bob becomes ann"),
-        ] {
-            let warning = format!("restoring /d/{name} may reopen access to it: {change}");
-            assert_eq!(told.contains(&warning), count > 0, "{told}");
-        }
-    }
+    mount.run(
+        r#"modes() { stat -c %a d/{closed,opened,private,rewritten} | xargs; }
+        for flag in -n -q; do fails 'from ann to bob' gabion snapshot restore $flag /d@s; done
+        [[ $(modes) == '600 666 700 600' && $(cat d/rewritten) == new ]]
+        [[ $(gabion snapshot restore --keep-owner /d@s 2>&1) == *--old-permissions* ]]
+        [[ $(modes) == '600 644 700 600' && ! -s d/rewritten ]]
+        gabion snapshot restore --old-permissions /d@s; [[ $(modes) == '644 644 755 644' ]]
+        [[ -z $(gabion snapshot restore -n /d@s 2>&1) ]]"#,
+    );
     mount.run("gabion snapshot rm /d@s; mkdir -m 700 p; echo secret | gabion upload - /p/f; rm p/f; mv p q");
     let told = mount.run("gabion trash restore -qr /p 2>&1");
     assert_eq!(told.matches("warning: recreated /p ").count(), 1, "{told}");

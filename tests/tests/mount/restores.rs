@@ -40,9 +40,21 @@ fn a_tree_comes_back_as_it_was() {
         r#"fill /m; was=$(state /m); gabion rm -r /m; gabion mkdir -p /m/docs; echo new | gabion upload - /m/docs/a
         fails 'use -r' gabion trash restore /m; fails 'still in the trash' gabion trash restore -r /m
         [ $(cat m/docs/a) = new ]; gabion rm --now /m/docs/a
-        [[ $(gabion trash restore -r /m 2>&1) == *'may reopen access'* ]]; [ "$(state /m)" = "$was" ]"#,
+        quiet trash restore -r /m; [ "$(state /m)" = "$was" ]"#,
         r#"fill /n; gabion rm /n/top; echo newer | gabion upload - /n/top; gabion rm -r /n; gabion mkdir /n
-        fails /n/top gabion trash restore -r /n; [ $(cat n/top) = newer ]"#,
+        quiet trash restore -r /n; [ $(cat n/top) = newer ]"#,
+        // Only what the last operation has removed
+        r#"fill /o; ln o/top o/docs/link; gabion quota set /o/docs --bytes 1MiB; rm o/docs/b; was=$(state /o); rm -r o
+        quiet trash restore -r /o; [ "$(state /o)" = "$was" ]; [ o/top -ef o/docs/link ]
+        fails quota gabion upload - /o/docs/large < <(head -c 2M /dev/zero)
+        quiet trash restore -r --all /o; [ -e o/docs/b ]"#,
+        // A replaced file changes places with the present one.
+        r#"echo old > p; echo new | gabion upload -f - /p; quiet trash restore /p; [ $(cat p) = old ]
+        quiet trash restore /p; [ $(cat p) = new ]"#,
+        // A removal in a versioned directory
+        r#"gabion mkdir /w; gabion versions enable /w; fill /w/h; was=$(state /w/h); rm -r w/h
+        quiet trash restore -r /w/h; [ "$(state /w/h)" = "$was" ]
+        fails 'old versions' gabion rm -r /w; [ "$(state /w/h)" = "$was" ]; gabion versions rm --all /w"#,
         // Suspended versioning
         r#"gabion mkdir /u; gabion versions enable /u; fill /u/h; gabion versions suspend /u
         for file in top null; do echo suspended | gabion upload -f - /u/h/$file; done
@@ -53,7 +65,7 @@ fn a_tree_comes_back_as_it_was() {
         // Versions
         r#"gabion mkdir /v; gabion versions enable /v; fill /v/h; was=$(state /v/h); at=$(now)
         echo bad > v/h/top; rm -r v/h/docs; echo bad > v/h/docs; echo new > v/h/new
-        [ "$(gabion versions restore /v/h --at $at --delete -n | xargs)" = \
+        [ "$(gabion versions restore /v/h --at $at --delete -n | grep -v ^make | xargs)" = \
             'remove /docs copy /docs/a copy /docs/b copy /docs/old/c remove /new copy /top' ]
         quiet versions restore /v/h --at $at; [ -e v/h/new ]
         quiet versions restore /v/h --at $at --delete; [ "$(state /v/h)" = "$was" ]

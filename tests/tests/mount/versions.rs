@@ -96,7 +96,7 @@ fn copies_and_restores_say_what_happens_to_history() {
         [[ $(gabion cp -r /v /copy 2>&1) == *'not versioned'* && $(ls -A copy) == f ]]
         gabion versions suspend /v; echo 3 > v/f
         said=$(gabion versions restore /v/f $(id /v/f 3) 2>&1)
-        [[ $said == *'moved to the trash'* && $said == *'may reopen access'* ]]
+        [[ $said == *'moved to the trash'* && $said == *--old-permissions* && $(stat -c %a v/f) == 600 ]]
         gabion trash restore /v/f --to /kept; [[ $(cat v/f kept | xargs) == '1 3' ]]
         gabion versions rm --all /v"#;
     Mount::start(&cluster, &[]).run(&format!("{FUNCTIONS}{script}"));

@@ -128,8 +128,7 @@ fn a_restore_brings_back_objects_but_no_grants() {
     let read = |path, key| s3.request("GET", path).key(key);
     assert!(!is_public(&s3, "/data/public/k") && !is_public(&s3, "/data"));
     read("/data/lost", &bob).fails(403, "AccessDenied");
-    let denial = read("/data/secret/k", &member).fails(403, "AccessDenied");
-    assert!(denial.one("Message").contains("restored"));
+    read("/data/secret/k", &member).fails(403, "AccessDenied");
     for key in [&ann, &member] {
         read("/data/lost", key).ok();
     }
@@ -512,6 +511,45 @@ fn a_new_bucket_does_not_inherit_the_uploads_of_its_name() {
     gabion(&cluster, "rm -r /s3/data");
     gabion(&cluster, "mv /s3/older /s3/data");
     complete(&s3, &current, &[&parts[0]]).fails(404, "NoSuchUpload");
+}
+
+#[test]
+fn a_deleted_lifecycle_rule_stays_deleted() {
+    let (cluster, s3) = start(&[]);
+    let rules = "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter/>\
+                 <Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>";
+    s3.request("PUT", "/data?lifecycle").body(rules).ok();
+    gabion(&cluster, "snapshot create /s3@expiring");
+    s3.request("DELETE", "/data?lifecycle").ok();
+    for change in ["mkdir /s3/data/newer", "rm -r /s3/data"] {
+        gabion(&cluster, change);
+        let s3 = restore(&cluster, "/s3@expiring");
+        s3.request("GET", "/data?lifecycle")
+            .fails(404, "NoSuchLifecycleConfiguration");
+    }
+}
+
+#[test]
+fn the_copy_of_an_old_version_to_its_key_allows_no_more_than_either_version() {
+    let (cluster, s3) = start(&[]);
+    gabion(&cluster, "versions enable /s3/data");
+    for (key, old, new, is_deleted) in [("a", "600", "644", false), ("b", "644", "600", true)] {
+        let target = &format!("/data/{key}");
+        let first = s3
+            .request("PUT", target)
+            .body("old")
+            .ok()
+            .header("x-amz-version-id")
+            .to_owned();
+        gabion(&cluster, &format!("chmod {old} /s3{target}"));
+        put(&s3, target, "new");
+        gabion(&cluster, &format!("chmod {new} /s3{target}"));
+        if is_deleted {
+            s3.request("DELETE", target).ok();
+        }
+        copy(&s3, &format!("data/{key}?versionId={first}"), target).ok();
+        assert_eq!(cluster.stat(&format!("/s3{target}")).unwrap().mode, 0o600, "{key}");
+    }
 }
 
 #[test]

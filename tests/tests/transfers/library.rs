@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use gabion_client::procedures::transfer::{self, Act, Transfer};
-use gabion_client::procedures::{Control, Event, Filter, Selection, compare, download, snapshot, sync};
+use gabion_client::procedures::{Control, Event, Filter, Selection, compare, download, restore, snapshot, sync};
 use gabion_client::{AttributeChange, Error, ErrorCode, snapshot_path};
 use gabion_tests::cluster::{Cluster, fs_path};
 use gabion_tests::load::connect;
@@ -80,7 +80,11 @@ fn a_program_syncs_compares_restores_and_downloads_a_tree() {
         snapshot::diff(&client, &first, &remote, &control, collect).await?;
         let expected = [(snapshot::Change::Modified, "a"), (snapshot::Change::Removed, "d/b")];
         assert_eq!(changes, expected.map(|(change, name)| (change, name.to_owned())));
-        let restore = snapshot::plan_restore(&client, &remote, "first", &Default::default()).await?;
+        let source = restore::Source::Snapshot {
+            path: remote.clone(),
+            name: "first".to_owned(),
+        };
+        let restore = restore::plan(&client, &source, &Default::default(), &control).await?;
         restore.apply(&control).await?.outcome.into_result()?;
 
         let sources = [remote.into(), fs_path("/absent").into()];

@@ -124,7 +124,7 @@ fn an_acl_that_is_not_copied_still_keeps_users_out() {
         gabion download -rp /share preserved 2> said || [ $? = 8 ]; grep -q Windows said
         stat -c %a {plain,preserved}/d{,/f}
         gabion snapshot create -q /share@then; gabion xattr set /share/d/f security.NTACL y
-        gabion snapshot restore /share@then > said 2>&1; grep -q 'Windows ACL changes' said
+        gabion snapshot restore /share@then > said 2>&1; grep -q -e --old-permissions said
         gabion download --force /share/d/f kept; gabion upload kept /kept",
     );
     assert_eq!(modes, "700\n600\n700\n600\n");

@@ -33,6 +33,7 @@ pub(crate) use files::copy::{Concat, Copy};
 pub(crate) use files::find::{EntryType, Find, Tree, with_two_dashes};
 pub(crate) use files::links::{MakeLinks, ReadLinks};
 pub(crate) use files::transfer::{Check, Download, Sync, Upload};
+pub(crate) use history::Restoring;
 pub(crate) use history::schedule::{Schedule, period_text};
 pub(crate) use history::snapshot::{
     Snapshot, SnapshotCreate, SnapshotDiff, SnapshotList, SnapshotLock, SnapshotRemove, SnapshotRestore, SnapshotState,

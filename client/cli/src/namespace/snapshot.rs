@@ -1,11 +1,10 @@
-//! `gabion snapshot`: creates, lists, locks, compares, restores and removes snapshots.
+//! `gabion snapshot`: creates, lists, locks, compares and removes snapshots.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use gabion_client::procedures::parts::kind_name;
-use gabion_client::procedures::snapshot::{self, Change, Difference, RestoreOptions};
-use gabion_client::procedures::transfer::{Act, Step};
+use gabion_client::procedures::snapshot::{self, Change, Difference};
 use gabion_client::terminal::time::Moment;
 use gabion_client::terminal::{Columns, Failure, Format, Output, Table, or_dash, print, text, time};
 use gabion_client::{LockEnd, SnapshotDetails, snapshot_path};
@@ -13,11 +12,9 @@ use gabion_protocol::ErrorCode;
 use gabion_protocol::text::rough_span;
 use serde::Serialize;
 
-use crate::args::{
-    SnapshotCreate, SnapshotDiff, SnapshotList, SnapshotLock, SnapshotRemove, SnapshotRestore, SnapshotState,
-};
+use crate::args::{SnapshotCreate, SnapshotDiff, SnapshotList, SnapshotLock, SnapshotRemove, SnapshotState};
 use crate::context::Context;
-use crate::each::{finish, for_all};
+use crate::each::for_all;
 use crate::print::{Named, print_text};
 
 /// A snapshot, as JSON. Fields are renamed only with a new schema number.
@@ -172,39 +169,4 @@ pub(crate) async fn diff(context: &Context, diff: SnapshotDiff) -> Result<(), Fa
         output.object(format, &Named("differences", &records))?;
     }
     output.flush()
-}
-
-pub(crate) async fn restore(context: &Context, restore: SnapshotRestore) -> Result<(), Failure> {
-    let (of, control) = (&restore.of, context.control());
-    let options = RestoreOptions::default().to(restore.to.clone()).delete(restore.delete);
-    let plan = snapshot::plan_restore(&context.client, &of.directory, &of.name, &options).await?;
-    if restore.dry_run {
-        let mut output = Output::stdout();
-        plan.preview(&control, |step| show_step(&mut output, step)).await?;
-        return output.flush();
-    }
-    let report = plan.apply(&control).await?;
-    let target = restore.to.as_ref().unwrap_or(&of.directory);
-    let fate = match Box::pin(super::versions::versioned_directory(context, target)).await {
-        Ok(Some((_, settings))) if settings.is_suspended => "moved to the trash or kept as old versions",
-        Ok(Some(_)) => "replaced or removed (see `gabion versions list`)",
-        Ok(None) | Err(_) => "moved to the trash",
-    };
-    context.say(&format!(
-        "restored {target} from {of}: {} and {} recovered, {} {fate}",
-        text::count(report.files, "file"),
-        text::count(report.directories, "directory"),
-        text::count(report.trashed, "entry"),
-    ));
-    finish(report.outcome.into(), "entry", "restored")
-}
-
-fn show_step(output: &mut Output, step: &Step) -> Result<(), Failure> {
-    let word = match step.act {
-        Act::Clear | Act::Remove => "remove",
-        Act::Make => "make",
-        Act::Copy | Act::Link => "copy",
-        _ => "change",
-    };
-    output.line(&format!("{word} /{}", text::printable(&step.name)))
 }

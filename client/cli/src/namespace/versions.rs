@@ -27,7 +27,7 @@ pub(crate) async fn run(context: &Context, command: Versions) -> Result<(), Fail
         }
         Versions::Status(arguments) => status(context, arguments).await,
         Versions::List(arguments) => list(context, arguments).await,
-        Versions::Restore(arguments) => Box::pin(super::version_restore::run(context, arguments)).await,
+        Versions::Restore(arguments) => Box::pin(super::restore::from_versions(context, arguments)).await,
         Versions::Rm(arguments) => Box::pin(remove(context, arguments)).await,
         Versions::Expire(arguments) => expire(context, arguments).await,
         Versions::Retain(arguments) => {
@@ -360,22 +360,6 @@ fn describe_lock(version: &VersionInfo) -> String {
             .chain(hold)
             .reduce(|retention, hold| format!("{retention}, {hold}")),
     )
-}
-
-/// Returns the newest version of the file at `path` that `is_wanted`.
-pub(super) async fn newest_version(
-    context: &Context,
-    path: &FsPath,
-    is_wanted: impl Fn(&VersionInfo) -> bool,
-) -> Result<Option<VersionInfo>, Failure> {
-    let mut listing = Listing::of(context, path).await?;
-    listing.queries.retain(|(directory, _)| directory != path);
-    while let Some(page) = listing.next_page().await? {
-        if let Some(found) = page.iter().find(|found| is_wanted(&found.version)) {
-            return Ok(Some(found.version));
-        }
-    }
-    Ok(None)
 }
 
 async fn remove(context: &Context, remove: Remove) -> Result<(), Failure> {

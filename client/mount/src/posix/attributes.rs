@@ -93,8 +93,8 @@ impl Update {
             | AttributeChange::InheritGroup
             | AttributeChange::Inherit { .. }
             | AttributeChange::Implicit
-| AttributeChange::Times { .. }
-| AttributeChange::SettingsOf(_)
+            | AttributeChange::Times { .. }
+            | AttributeChange::SettingsOf(_)
             | AttributeChange::Imported { .. }
             | AttributeChange::RequireInode(_)
             | AttributeChange::Versions(_)

@@ -164,8 +164,8 @@ impl Tree {
             | AttributeChange::Remove { .. }
             | AttributeChange::Inherit { .. }
             | AttributeChange::Implicit
-| AttributeChange::Times { .. }
-| AttributeChange::SettingsOf(_)
+            | AttributeChange::Times { .. }
+            | AttributeChange::SettingsOf(_)
             | AttributeChange::Imported { .. }
             | AttributeChange::Versions(_)
             | AttributeChange::RequireRevision(_)

@@ -1,8 +1,8 @@
 //! CopyObject. The copy shares the chunks of its source, so no byte is moved.
 
 use gabion_client::objects::{self, ETAG, HEADER_PREFIX, TAGS};
-use gabion_client::{AttributeChange, FileReader, Metadata, Precondition};
-use gabion_protocol::permissions::{NewEntry, NewMode, Permissions, USUAL_UMASK};
+use gabion_client::{AttributeChange, AttributeFilter, FileReader, KeyQuery, Metadata, Precondition};
+use gabion_protocol::permissions::{self, ACCESS_ACL, Intent, NewEntry, NewMode, Permissions, USUAL_UMASK, decide};
 use gabion_protocol::process::wall_ms;
 use hyper::HeaderMap;
 use hyper::header::HeaderName;
@@ -127,6 +127,8 @@ async fn try_copy(source: Source, target: &Object, request: &Verified) -> S3Resu
     let mut changes = new_attributes(&source.found, headers)?;
     // As in S3, a copy is private unless the request says otherwise.
     changes.extend(object_changes::initial_acl(target, Acl::of_headers(headers)?).await?);
+    let permissions = Box::pin(restored_permissions(&source.object, &source.found, target)).await?;
+    changes.extend_from_slice(&permissions);
     let digests = attributes::digests(&source.found);
     let algorithm = header(headers, "x-amz-checksum-algorithm").filter(|name| !name.is_empty());
     let algorithm = algorithm.map(Algorithm::parse).transpose()?;
@@ -184,7 +186,7 @@ async fn try_copy(source: Source, target: &Object, request: &Verified) -> S3Resu
                 .move_in(
                     &staged,
                     NewMode::copy(&Permissions::of(&source.found), NewEntry::File, USUAL_UMASK),
-                    records::stamps_among(&changes),
+                    [records::stamps_among(&changes), permissions].concat(),
                 )
                 .await
             {
@@ -200,6 +202,54 @@ async fn try_copy(source: Source, target: &Object, request: &Verified) -> S3Resu
         attributes::digests(&copied)
     };
     Ok(Some((copied, digests)))
+}
+
+/// Returns the changes for a copy of an `old` version to its own key. That is a restore, so it allows only what both this version and
+/// the newest one allow.
+async fn restored_permissions(source: &Object, old: &Metadata, target: &Object) -> S3Result<Vec<AttributeChange>> {
+    let is_restore = source.path == target.path && old.version_info().is_some_and(|version| version.is_old);
+    let Some((directory, name)) = target.path.parent_and_name().filter(|_| is_restore) else {
+        return Ok(Vec::new());
+    };
+    let (prefix, attributes) = (name.to_owned(), AttributeFilter::all_with_versions());
+    let query = KeyQuery {
+        prefix,
+        attributes,
+        is_recursive: false,
+        limit: 100,
+        ..KeyQuery::default()
+    };
+    let page = target
+        .bucket
+        .client
+        .list_versions(&directory, query)
+        .await
+        .map_err(from_cluster)?;
+    let mut versions = page
+        .versions
+        .iter()
+        .filter(|listed| listed.key == name)
+        .filter_map(|listed| listed.metadata.as_ref());
+    let newest = versions.find(|found| !found.version_info().is_some_and(|version| version.is_marker));
+    let (old, last) = (&Permissions::of(old), &Permissions::of(newest.unwrap_or(old)));
+    let both = decide(
+        Intent::Restore {
+            old,
+            last,
+            is_exposed: false,
+        },
+        NewEntry::File,
+    );
+    // An ACL sets the mode too, and replaces the one that the copy would inherit.
+    let acl = both
+        .acl()
+        .cloned()
+        .unwrap_or_else(|| permissions::Acl::of_mode(both.mode()));
+    let (owner, group) = (Some(both.owner), Some(both.group));
+    Ok(vec![
+        attributes::set(ACCESS_ACL, acl.to_string()),
+        AttributeChange::Owner { owner, group },
+    ])
 }
 
 /// Fails with `AccessDenied` if the copy would get tags from `source` that the requester may not read there, or may not set

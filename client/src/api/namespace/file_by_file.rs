@@ -1,61 +1,112 @@
 //! Copies and removes trees file by file. The masters demand that in a versioned directory, because each file gets a version.
 
 use futures_util::future::{BoxFuture, FutureExt as _, try_join_all};
-use gabion_protocol::{ErrorCode, FsPath, Ino, WireError};
+use gabion_protocol::limits::LIST_PAGE_MAX;
+use gabion_protocol::messages::master::{EditAction, VersionInfo};
+use gabion_protocol::process::wall_ms;
+use gabion_protocol::{ErrorCode, FsPath, Ino};
 
 use crate::api::client::Disposal;
+use crate::base::error::Context as _;
 use crate::connections::masters::verbatim;
 use crate::{
-    AttributeChange, Attributes, ChangeOptions, Client, CopyOptions, DirOptions, Entry, EntryKind, Error, LinkOptions,
-    Removed,
+    AttributeChange, AttributeFilter, Attributes, ChangeOptions, Client, CopyOptions, DirOptions, Entry, EntryKind,
+    Error, KeyQuery, LinkOptions, Removed,
 };
 
 /// The number of files that are processed concurrently.
 const AT_ONCE: u32 = 64;
 
 impl Client {
-    /// Removes the entries of `directory`, and then the directory itself.
-    pub(crate) fn remove_file_by_file<'a>(
+    /// Removes the entries of `directory`, and then the directory itself. It removes nothing if it could not finish.
+    pub(crate) async fn remove_file_by_file(&self, directory: &FsPath, disposal: Disposal) -> Result<Removed, Error> {
+        let (client, directory) = (self.without_symlinks(), self.resolve_parent(directory).await?);
+        Box::pin(client.check_removal(&directory)).await?;
+        client.remove_entries(&directory, disposal).await
+    }
+
+    /// Fails if old versions or locks would stop the removal of `directory` halfway.
+    pub(crate) async fn check_removal(&self, directory: &FsPath) -> Result<(), Error> {
+        let (names, filter) = (self.at(Ino::ROOT), AttributeFilter::None.and_versions());
+        let mut pending = vec![(directory.clone(), names.stat(directory, filter.clone()).await?)];
+        while let Some((path, found)) = pending.pop() {
+            let refuse = |code, why: &str, help: &str| {
+                Err(Error::refused(
+                    code,
+                    format!("cannot remove {directory}: {path} {why}"),
+                    help,
+                ))
+            };
+            let is_locked =
+                |info: VersionInfo| info.has_legal_hold || info.retention.is_some_and(|lock| lock.until_ms > wall_ms());
+            if found.version_info().is_some_and(is_locked) {
+                return refuse(ErrorCode::Retained, "is locked", "wait until its lock ends, or lift it");
+            }
+            // Every file there is a version, or leaves a delete marker.
+            let first = KeyQuery {
+                limit: 1,
+                ..KeyQuery::default()
+            };
+            if found.versioning().is_some() && !self.list_versions(&path, first).await?.versions.is_empty() {
+                let help = "`gabion versions rm --all` deletes all versions permanently";
+                return refuse(
+                    ErrorCode::NotEmpty,
+                    "is a versioned directory that still holds files or old versions",
+                    help,
+                );
+            }
+            let mut after = None;
+            while found.entry.children > 0 {
+                let page = names
+                    .list(&path, after.as_deref(), LIST_PAGE_MAX as u32, filter.clone())
+                    .await?;
+                after = page.continuation();
+                for below in page.entries.into_iter().filter(|below| below.entry.is_directory()) {
+                    pending.push((path.join(&below.entry.name)?, below));
+                }
+                if after.is_none() {
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn remove_entries<'a>(
         &'a self,
         directory: &'a FsPath,
         disposal: Disposal,
     ) -> BoxFuture<'a, Result<Removed, Error>> {
         async move {
-            let (client, directory) = (&self.without_symlinks(), &self.resolve_parent(directory).await?);
             let remove = |entry: Entry| async move {
                 let path = directory.join(&entry.name)?;
-                match disposal {
-                    Disposal::Trash => {
-                        let trashed = client.move_all_to_trash(&path).await?;
-                        Ok((trashed.removed, trashed.id.is_some() && trashed.removed.files > 0))
+                let removed = match disposal {
+                    Disposal::Trash => self.trash_at(&path, true).await.map(|trashed| trashed.removed),
+                    Disposal::Delete => {
+                        let answer = self
+                            .send_edit(&path, EditAction::RemoveAll, ChangeOptions::default())
+                            .await;
+                        Removed::of(answer).context(|| format!("cannot remove {path}"))
                     }
-                    Disposal::Delete => Ok::<_, Error>((client.delete_all(&path).await?, false)),
+                };
+                match removed {
+                    Err(error) if error.code() == ErrorCode::Versioned => self.remove_entries(&path, disposal).await,
+                    removed => removed,
                 }
             };
             let mut sum = Removed {
                 directories: 1,
                 ..Removed::default()
             };
-            let mut uses_trash = false;
-            let add = |(removed, is_in_trash): (Removed, bool)| {
-                uses_trash |= is_in_trash;
+            let add = |removed: Removed| {
                 sum.files += removed.files;
                 sum.directories += removed.directories;
                 sum.bytes += removed.bytes;
             };
-            client.for_entries(directory, remove, add).await?;
-            // Files in the trash must be able to return to a directory with the same permissions.
-            let removed = match uses_trash {
-                true => client.move_to_trash(directory).await.map(drop),
-                false => client.delete(directory).await.map(drop),
-            };
-            match removed {
-                Err(error) if error.code() == ErrorCode::NotEmpty => {
-                    let message = format!("cannot remove {directory}: it still holds old versions or new files");
-                    let help = "`gabion versions rm --all` deletes all versions permanently";
-                    Err(WireError::new(ErrorCode::NotEmpty, message).help(help).into())
-                }
-                removed => removed.map(|()| sum),
+            self.for_entries(directory, remove, add).await?;
+            match disposal {
+                Disposal::Trash => self.move_to_trash(directory).await.map(|_| sum),
+                Disposal::Delete => self.delete(directory).await.map(|_| sum),
             }
         }
         .boxed()
@@ -145,7 +196,7 @@ impl Client {
 }
 
 /// Returns the changes that give a new inode these `attributes`, except for the computed ones.
-pub(crate) fn setting(attributes: Attributes) -> Vec<AttributeChange> {
+fn setting(attributes: Attributes) -> Vec<AttributeChange> {
     let owner = AttributeChange::Owner {
         owner: Some(attributes.owner),
         group: Some(attributes.group),

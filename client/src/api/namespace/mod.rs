@@ -7,7 +7,6 @@ mod capacity;
 mod copy;
 mod dir_options;
 pub(crate) mod file_by_file;
-mod former_directories;
 mod key_listing;
 mod quota;
 mod snapshots;

@@ -5,14 +5,12 @@ use std::time::Duration;
 use gabion_protocol::ErrorCode;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, LIST_PAGE_MAX};
 use gabion_protocol::messages::master::{
-    EditAction, Entry, Op, Query, Response, TrashAfter, TrashEntry, TrashId, TrashLoss, TrashPage, TrashRef,
-    VersionAction,
+    EditAction, Op, Query, Response, TrashAfter, TrashEntry, TrashId, TrashLoss, TrashPage, TrashRef,
 };
 use gabion_protocol::{FsPath, Ino, previous};
 
 use crate::api::client::Disposal;
 use crate::base::error::{Context as _, unpack};
-use crate::data::edit::metadata;
 use crate::{ChangeOptions, Client, Error, Removed};
 
 /// What a removal moved to the trash, and how it can be restored.
@@ -66,7 +64,7 @@ impl Client {
         }
     }
 
-    async fn trash_at(&self, path: &FsPath, recursive: bool) -> Result<Trashed, Error> {
+    pub(super) async fn trash_at(&self, path: &FsPath, recursive: bool) -> Result<Trashed, Error> {
         let what = || format!("cannot remove {path}");
         let action = EditAction::Trash { recursive };
         match self.send_edit(path, action, ChangeOptions::default()).await {
@@ -93,46 +91,23 @@ impl Client {
         }
     }
 
-    /// Restores a file, directory or symlink from the trash in one step, with all it held, and returns its entry. Its
-    /// new path is `to`, or the one it was removed from if that is `None`.
-    ///
-    /// A large tree returns to a [versioned](crate::versions) directory in several steps, as with [`Client::restore_into`].
-    ///
-    /// # Errors
-    /// `ErrorCode::NotFound` if it is not in the trash or the directory above its new path is missing,
-    /// `ErrorCode::Exists` if the path is taken, `ErrorCode::ReadOnly` in a snapshot, `ErrorCode::QuotaExceeded`, and
-    /// any error of reaching the masters ([`Error`]).
-    pub async fn restore(&self, from: &TrashRef, to: Option<&FsPath>) -> Result<Entry, Error> {
-        let op = Op::Restore {
-            what: from.clone(),
-            to: to.cloned(),
+    /// Returns the mode and the attributes of the directory that was at `path` at the time `at_ms`, if the masters know them.
+    #[doc(hidden)]
+    pub async fn former_directory(
+        &self,
+        path: &FsPath,
+        kept_in: crate::KeptIn,
+        at_ms: i64,
+    ) -> Result<Option<crate::Metadata>, Error> {
+        let query = Query::FormerDirectory {
+            path: path.clone(),
+            kept_in,
+            at_ms,
         };
-        let answer = self.state.masters.command(op).await;
-        match unpack!(answer, Response::Entry(entry) => entry).context(|| format!("cannot restore {from}")) {
-            Err(error) if error.code() == ErrorCode::Versioned => {
-                let found = self.trash_entry(from).await?;
-                Box::pin(self.restore_into(&found, to.unwrap_or(&found.path))).await
-            }
-            restored => restored,
-        }
-    }
-
-    /// Restores a `directory` from the trash in several steps, and merges it with the directory `to` if that exists. Existing directories
-    /// get the owners and permissions of their namesakes. Entries whose paths are taken stay in the trash, inside `directory`. If the call
-    /// is interrupted, repeat it to restore the rest.
-    ///
-    /// # Errors
-    /// As [`Client::restore`].
-    pub async fn restore_into(&self, directory: &TrashEntry, to: &FsPath) -> Result<Entry, Error> {
-        let (names, source) = (self.at(Ino::ROOT), directory.id.ino);
-        loop {
-            let action = EditAction::Version(VersionAction::RestorePart { source });
-            match names.send(Ino::ROOT, to, action, ChangeOptions::default()).await {
-                Ok(Response::Done) => {}
-                answer => {
-                    let restored = answer.and_then(metadata).map(|restored| restored.entry);
-                    return restored.context(|| format!("cannot restore all of {}", directory.path));
-                }
+        match self.state.masters.query(query).await {
+            Err(error) if error.code == ErrorCode::NotFound => Ok(None),
+            answer => {
+                unpack!(answer, Response::Metadata(found) => Some(*found)).context(|| format!("cannot find {path}"))
             }
         }
     }

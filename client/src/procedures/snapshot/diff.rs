@@ -74,7 +74,7 @@ pub async fn diff<E: From<Error>>(
                 new.into_iter().for_each(|new| record(Change::Added, new));
             }
         };
-        control.until_cancelled(states.names(&below, true, add)).await?;
+        control.until_cancelled(states.names(&below, add)).await?;
         found.drain(..).try_for_each(&mut each)?;
     }
     Ok(())

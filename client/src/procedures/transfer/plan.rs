@@ -77,12 +77,6 @@ impl Step {
         self.node.target()
     }
 
-    /// Whether this is an [`Act::Touch`] of an entry whose time and mode are right. It only checks the other attributes.
-    pub(crate) fn only_checks(&self) -> bool {
-        let is_right = |found| !differs_in_time_or_mode(&self.roots, &self.node, found);
-        self.act == Act::Touch && self.found.as_ref().is_some_and(is_right)
-    }
-
     /// Returns the path by which a failure names the entry.
     pub(crate) fn label(&self) -> String {
         match self.act {
@@ -117,8 +111,6 @@ pub(crate) struct Policy {
     pub(crate) deletes: bool,
     /// Whether entries of the target that are of another kind than in the source are replaced.
     pub(crate) clears: bool,
-    /// Whether entries that seem to be equal are touched as well, because their attributes are not known.
-    pub(crate) touches_all: bool,
     /// Names that were skipped on either side, with the reason.
     pub(crate) skipped: BTreeMap<String, &'static str>,
 }
@@ -134,7 +126,6 @@ impl Policy {
             }),
             deletes: false,
             clears: false,
-            touches_all: false,
             skipped: BTreeMap::new(),
         }
     }
@@ -294,18 +285,14 @@ impl Plan {
             };
             return steps.push(policy.step(Act::Touch, name, source, Some(target), "attributes"));
         }
-        if !policy.touches_all {
-            if source.target().is_none() {
-                self.cautions
-                    .compare((source.mode, target.mode), || label(&policy.roots.target, &name));
-            }
-            source.mode = target.mode;
+        if source.target().is_none() {
+            self.cautions
+                .compare((source.mode, target.mode), || label(&policy.roots.target, &name));
         }
-        let is_touched = differs_in_time_or_mode(&policy.roots, &source, &target);
-        if policy.touches_all || is_touched && source.kind == EntryKind::File {
-            let why = if is_touched { "time or mode" } else { "" };
+        source.mode = target.mode;
+        if differs_in_time_or_mode(&policy.roots, &source, &target) && source.kind == EntryKind::File {
             self.steps
-                .push(policy.step(Act::Touch, name, source, Some(target), why));
+                .push(policy.step(Act::Touch, name, source, Some(target), "time or mode"));
         }
     }
 

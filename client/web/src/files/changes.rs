@@ -1,13 +1,15 @@
-//! Creates folders, and moves and deletes entries.
+//! Creates folders, and moves, deletes and restores entries.
 
 use gabion_client::objects::edit_together;
-use gabion_client::{AttributeChange, ChangeOptions, DirOptions, FsPath, Metadata, Precondition};
+use gabion_client::procedures::Control;
+use gabion_client::procedures::restore::{self, Choice, Removals};
+use gabion_client::{AttributeChange, ChangeOptions, DirOptions, FsPath, Metadata, Precondition, TrashRef};
 use gabion_protocol::limits::{COPY_EXTENTS_MAX, LIST_PAGE_MAX};
 use gabion_protocol::messages::master::EditAction;
 use gabion_protocol::permissions::{Permissions, READ, SEARCH, WRITE};
 use hyper::StatusCode;
 
-use super::{Files, Found, beginning, filter};
+use super::{Files, Found, Source, beginning, filter, is_regular, present_path};
 use crate::problem::{Problem, Result};
 use crate::records::random_token;
 
@@ -15,6 +17,67 @@ use crate::records::random_token;
 const TREE_ENTRIES_MAX: u64 = 200_000;
 
 impl Files {
+    /// Restores the state `source` of `path`, or the state in a snapshot to which `path` leads. Returns its present path.
+    pub(crate) async fn restore(&self, path: &FsPath, source: Source) -> Result<FsPath> {
+        let (old, (present, snapshot), path) = (self.find(path).await?, present_path(path), path.clone());
+        self.find(&present).await?;
+        let source = match (source, snapshot) {
+            (Source::Present, Some(name)) => {
+                self.require((&path, old.entry()?), READ, "read it")?;
+                restore::Source::Snapshot {
+                    path,
+                    name: name.to_owned(),
+                }
+            }
+            (Source::Version(id), None) => {
+                let (_, state) = self
+                    .at(gabion_client::Ino::ROOT)
+                    .find_version(&path, Some(id), filter())
+                    .await?;
+                self.require_version(&old, &state, None).await?;
+                restore::Source::Version { path, id: Some(id) }
+            }
+            (Source::Trash(ino), None) => match self.trashed(&old, ino).await?.entry.is_directory() {
+                true => restore::Source::Removals {
+                    path,
+                    which: Removals::With(ino),
+                },
+                false => restore::Source::Trash(TrashRef::Ino(ino)),
+            },
+            _ => return Err(Problem::invalid("The request does not say what to restore.")),
+        };
+        let replaces = old.entry().is_ok_and(is_regular) && matches!(source, restore::Source::Trash(_));
+        let options = restore::Options::default()
+            .parents(true)
+            .force(replaces)
+            .permissions(Choice::KeepOwner);
+        let (options, control) = (
+            options.account(self.user.as_ref().map(|user| user.account.clone())),
+            Control::new(),
+        );
+        let plan = restore::plan(&self.client, &source, &options, &control).await?;
+        Box::pin(plan.apply(&control)).await?.outcome.into_result()?;
+        Ok(present)
+    }
+
+    /// Fails unless the person may write a file at `target`. Returns the conditions that make sure that it is still the same place.
+    pub(super) fn replacement(&self, target: &Found) -> Result<ChangeOptions> {
+        let mut change = ChangeOptions::from(match target.entry() {
+            Ok(old) if !is_regular(old) || target.path.is_in_snapshot() => return Err(taken(&target.path)),
+            Ok(old) => self
+                .require((&target.path, old), WRITE, "replace it")
+                .map(|()| Precondition::Inode(old.entry.ino))?,
+            Err(_) => self.require_creatable(target).map(|_| Precondition::Absent)?,
+        });
+        let (depth, directory) = (target.path.names().count() as u32 - 1, target.parent()?.0.entry.ino);
+        change
+            .attributes
+            .changes
+            .push(AttributeChange::RequireAncestor { depth, directory });
+        change.no_symlinks = true;
+        Ok(change)
+    }
+
     /// Fails unless the person may add a name at `found`. Returns the directory, and the name as a path from there.
     pub(super) fn require_creatable<'a>(&self, found: &'a Found) -> Result<(&'a Metadata, FsPath)> {
         let (parent, name) = found.parent()?;

@@ -9,7 +9,6 @@ mod changes;
 pub(crate) mod download;
 pub(crate) mod history;
 mod past;
-mod restore;
 pub(crate) mod upload;
 
 use std::sync::Arc;
@@ -22,7 +21,6 @@ use gabion_protocol::permissions::{ACL_ATTRIBUTES, Account, Permissions, SEARCH,
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub(crate) use past::Source;
-pub(crate) use restore::present_path;
 
 use crate::problem::{Problem, Result};
 use crate::sign_in::people::Person;
@@ -142,6 +140,17 @@ fn filter() -> AttributeFilter {
         &[Computed::Posix, Computed::Versions],
         ACL_ATTRIBUTES.into_iter().chain([WINDOWS_ACL]),
     )
+}
+
+/// Returns the present path for `path`, and the name of the snapshot if it is in one.
+pub(crate) fn present_path(path: &FsPath) -> (FsPath, Option<&str>) {
+    let mut names = Vec::from_iter(path.names());
+    let at = names.iter().position(|name| *name == SNAPSHOT_DIRECTORY);
+    let snapshot = at.and_then(|at| names.drain(at..names.len().min(at + 2)).nth(1));
+    let present = names
+        .iter()
+        .fold(FsPath::root(), |above, name| above.join(name).unwrap_or(above));
+    (present, snapshot)
 }
 
 /// Returns the path of the first `depth` names of `path`.

@@ -49,7 +49,6 @@ fn line(
         Source::Trash(ino) => format!("?trash={}", ino.0),
     };
     let below = relative(&found.path, &present_path(path).0);
-    let is_copy = entry.is_directory() && *source == Source::Present && found.entry().is_ok();
     html! {
         tr {
             td {
@@ -69,7 +68,7 @@ fn line(
                 @if entry.is_file() || *source == Source::Present {
                     a.tool href={(url("download", path)) (query)} title="Download" aria-label="Download" { (icon("download")) }
                 }
-                form method="post" action={(url("restore", path)) (query)} { button { @if is_copy { "Restore a copy" } @else { "Restore" } } }
+                form method="post" action={(url("restore", path)) (query)} { button { "Restore" } }
             }
         }
     }

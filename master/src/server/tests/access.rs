@@ -201,7 +201,9 @@ fn code(answer: Result<Response, WireError>) -> Option<ErrorCode> {
     match answer {
         Ok(Response::Answers(mut answers)) => code(answers.remove(0)),
         Ok(Response::Records(mut records)) => records.remove(0).err().map(|error| error.code),
-        Ok(Response::Trash(page) | Response::TrashInFull(page, ..)) if page.entries.is_empty() => Some(ErrorCode::NotFound),
+        Ok(Response::Trash(page) | Response::TrashInFull(page, ..)) if page.entries.is_empty() => {
+            Some(ErrorCode::NotFound)
+        }
         Ok(Response::RemovedDirectories { directories, .. }) if directories.is_empty() => Some(ErrorCode::NotFound),
         Ok(Response::MetadataPage(page)) if page.entries.is_empty() => Some(ErrorCode::NotFound),
         Ok(Response::Snapshots(page)) if page.snapshots.is_empty() => Some(ErrorCode::NotFound),

@@ -36,7 +36,11 @@ pub(super) fn install(
     let parent = names::find_directory(tx.rows(), &above)?;
     let is_directory = tx.require(&InodeKey(ino))?.is_directory();
     match tx.get(&DentryKey::new(parent, name))? {
-        Some(Dentry { ino: heir, directory: true, .. }) if replace && is_directory && entries::is_empty(tx.rows(), ino)? => {
+        Some(Dentry {
+            ino: heir,
+            directory: true,
+            ..
+        }) if replace && is_directory && entries::is_empty(tx.rows(), ino)? => {
             successors::take_settings(tx, ino, (heir, to))?;
             discard(tx, &found, (&from, to))?;
             return names::answer(tx, to, heir);
@@ -96,7 +100,8 @@ pub(super) fn update(tx: &mut Tx<'_>, ino: Ino, changes: &[AttributeChange]) -> 
 
 /// Gives the new `directory` the settings of `source`. Only an operator can have made them, so this needs no further right.
 fn copy_settings(tx: &mut Tx<'_>, source: &FsPath, directory: Ino) -> Result<(), ApplyError> {
-    let is_new = key::get(tx.base(), &InodeKey(directory))?.is_none() && tx.require(&InodeKey(directory))?.is_directory();
+    let is_new =
+        key::get(tx.base(), &InodeKey(directory))?.is_none() && tx.require(&InodeKey(directory))?.is_directory();
     let place = match snapshots::resolve(tx.rows(), source, FinalSymlink::Keep)? {
         ResolvedEntry::Entry(place) if is_new && place.at.is_some() => place,
         _ => return Err(Refusal::Malformed.into()),

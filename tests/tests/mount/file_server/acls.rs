@@ -60,10 +60,10 @@ fn acls_survive_transfers_copies_snapshots_and_restores() {
 
         gabion snapshot create /open/up@before; same open/up/.snapshot/before
         rm open/up/shared/older; setfacl -b open/up/plain/private; setfacl -m u:eve:r open/up/plain/f; setfacl -k open/up/shared
-        gabion snapshot restore /open/up@before 2> $L/said; same open/up
-        grep 'private.*the ACL becomes' $L/said
+        gabion snapshot restore -n /open/up@before 2> $L/said; grep -e --old-permissions $L/said
+        gabion snapshot restore --old-permissions /open/up@before; same open/up
         rm open/up/shared/newer; setfacl -d -m u:bob:r open/up/plain; rm open/up/plain/f
-        gabion snapshot restore /open/up@before; same open/up
+        gabion snapshot restore --old-permissions /open/up@before; same open/up
 
         gabion rm -r /open/copy/shared; gabion trash restore /open/copy/shared; same open/copy
     "#;

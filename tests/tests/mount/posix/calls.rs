@@ -42,7 +42,7 @@ fn the_trash_and_snapshots_bring_every_name_back() {
     let cluster = Cluster::borrowed();
     Mount::start(&cluster, &[]).run(
         r#"gabion mkdir /d; echo old | gabion upload - /d/f; mkdir d/e; ln d/f d/e/g; gabion snapshot create /d@s
-        rm -r d/f d/e; gabion trash restore -r /d; echo new > d/f; [ $(cat d/e/g)$(stat -c %h d/f) = old1 ]
+        rm -r d/f d/e; gabion trash restore -r /d; echo new > d/f; [ $(cat d/e/g)$(stat -c %h d/f) = new2 ]
         fails cross-device ln d/.snapshot/s/f h
         cp -a d/.snapshot/s back; [ back/f -ef back/e/g ]; [ $(cat back/e/g) = old ]"#,
     );

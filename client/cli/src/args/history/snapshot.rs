@@ -96,15 +96,20 @@ pub(crate) struct SnapshotRemove {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Missing and modified files are restored one at a time, each atomically. If the command is
-interrupted, run it again. The current version of each modified file is moved to the trash.
+The whole restore is checked first, and a refusal changes nothing. Missing and modified files are
+then restored one at a time, each atomically. If the command is interrupted, run it again. The
+current content of each modified file is moved to the trash.
+
+An entry gets only the access that both its old and its present permissions allow, unless you use
+--old-permissions.
 
 Entries that were added after the snapshot are kept. They are moved to the trash only if they are in
 the way of a restored entry, or if you use --delete.
 
 While versioning is enabled, files become old versions instead of going to the trash.
 
-If PATH has no snapshot NAME, only PATH is restored from that snapshot of the nearest parent.
+If PATH has no snapshot NAME, only PATH is restored from that snapshot of the nearest parent. It can
+then be a file.
 
 Examples:
   # Show what would be restored
@@ -123,9 +128,8 @@ pub(crate) struct SnapshotRestore {
     /// Also move entries that are not in the snapshot to the trash
     #[arg(long)]
     pub(crate) delete: bool,
-    /// Show what would be restored or removed, without changing anything
-    #[arg(short = 'n', long)]
-    pub(crate) dry_run: bool,
+    #[command(flatten)]
+    pub(crate) restoring: super::Restoring,
 }
 
 #[derive(Debug, Args)]

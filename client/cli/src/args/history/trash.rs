@@ -36,11 +36,12 @@ pub(crate) struct TrashList {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 WHAT is a number from `gabion trash list`, or the path from which the entry was removed. If the same
-path was removed several times, the most recent entry is restored.
+path was removed several times, the most recent entry is restored. A file that was replaced or
+truncated changes places with the present one, so the same command undoes that again.
 
 A directory that was removed with `gabion rm -r` is restored in one step. On a mounted file system,
-programs remove a directory one file at a time, so use -r to restore a directory that was removed
-that way. With -r, a directory is also merged into an existing one.
+programs remove a directory one file at a time, so use -r. It brings back what the last operation
+removed there, and merges that into the existing directories.
 
 Missing parent directories come back with their owners and permissions. You can also name a path
 inside a removed directory.
@@ -51,7 +52,9 @@ Examples:
   # Restore entry 12 under another name
   gabion trash restore 12 --to /photos-old
   # Undo an `rm -r` on a mount
-  gabion trash restore -r /photos")]
+  gabion trash restore -r /photos
+  # Undo a `gabion sync` that has replaced and removed files
+  gabion trash restore -r --force /photos")]
 pub(crate) struct TrashRestore {
     /// Entries to restore, given by number or by original path
     #[arg(value_name = "WHAT", required = true, value_parser = trash_ref)]
@@ -62,14 +65,21 @@ pub(crate) struct TrashRestore {
     /// Create missing parent directories
     #[arg(short, long)]
     pub(crate) parents: bool,
-    /// Restore the path and everything removed from below it, choosing the most recently removed versions; implies
-    /// --parents
-    #[arg(short, long, conflicts_with = "to")]
+    /// Undo the last operation that removed something at or below the path; implies --parents
+    #[arg(short, long)]
     pub(crate) recursive: bool,
-    /// With -r, restore only what was removed since TIME, which is local unless it has an offset, and choose the first such removal
+    /// With -r, restore the most recent removal of every path, whichever operation made it
+    #[arg(long, requires = "recursive", conflicts_with = "at")]
+    pub(crate) all: bool,
+    /// Replace what has the path now, which goes to the trash; with -r, also undo replacements
+    #[arg(short, long)]
+    pub(crate) force: bool,
+    /// With -r, restore all that was removed since TIME, which is local unless it has an offset, and choose the first such removal
     /// of each path
     #[arg(long, value_name = "TIME", value_parser = past_time, requires = "recursive")]
     pub(crate) at: Option<i64>,
+    #[command(flatten)]
+    pub(crate) restoring: super::Restoring,
 }
 
 #[derive(Debug, Args)]

@@ -103,9 +103,11 @@ pub(crate) struct List {
 #[command(after_help = "\
 The restored content becomes a new version, and no data is duplicated.
 
-With --at, PATH can be a directory. Its files and their directories come back with their owners and
-permissions. Files that were added later are kept unless you use --delete. If the command is
-interrupted, run it again.
+With --at, PATH can be a directory. Files that were added later are kept unless you use --delete. If
+the command is interrupted, run it again.
+
+An entry gets only the access that both its old and its present permissions allow, unless you use
+--old-permissions.
 
 Examples:
   # Undo the last change or removal of a file
@@ -129,9 +131,8 @@ pub(crate) struct Restore {
     /// Also remove the files of the tree that did not exist at that time; they become old versions
     #[arg(long, requires = "at", conflicts_with = "to")]
     pub(crate) delete: bool,
-    /// Show what would be restored or removed, without changing anything
-    #[arg(short = 'n', long, requires = "at")]
-    pub(crate) dry_run: bool,
+    #[command(flatten)]
+    pub(crate) restoring: super::Restoring,
 }
 
 #[derive(Debug, Args)]

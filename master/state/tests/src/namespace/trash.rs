@@ -371,3 +371,43 @@ fn create(at: &str) -> ClientCommand {
         options: options(),
     }
 }
+
+#[test]
+fn the_restoring_edit_replaces_only_on_request_and_destroys_no_tree() {
+    use gabion_protocol::messages::master::{ChangeOptions, Edit, EditAction};
+    let mut machine = Machine::new();
+    let level = gabion_state::LEVEL_KNOWN;
+    machine.apply(&Command::SetLevel { level }).0.unwrap();
+    let mut client = Client::new(&machine, 1);
+    let file = client.put(&mut machine, "/d/f", 1).ino;
+    let tree = read::stat(&machine.rows, &path("/d")).unwrap().ino;
+    client.run(&mut machine, discard("/d")).unwrap();
+    let newer = client.put(&mut machine, "/d/f", 2).ino;
+    let edit = |at: &str, ino, replace| {
+        let what = TrashRef::Within {
+            path: path(at),
+            at_ms: Some(0),
+        };
+        let (action, options) = (EditAction::Restore { what, ino, replace }, ChangeOptions::default());
+        ClientCommand::Edit(Box::new(Edit {
+            base: Ino::ROOT,
+            path: path(at),
+            action,
+            options,
+        }))
+    };
+    let before = picture(&machine);
+    for (command, code) in [
+        (edit("/d", tree, true), ErrorCode::Exists),
+        (edit("/d/f", file, false), ErrorCode::Exists),
+        (edit("/d/f", newer, true), ErrorCode::NotFound),
+    ] {
+        assert_eq!(client.refused(&mut machine, command), code);
+    }
+    assert_eq!(picture(&machine), before);
+    client.run(&mut machine, edit("/d/f", file, true)).unwrap();
+    client.run(&mut machine, edit("/d", tree, true)).unwrap();
+    assert_eq!(read::stat(&machine.rows, &path("/d/f")).unwrap().ino, file);
+    assert_eq!(Vec::from_iter(ids(&machine).iter().map(|id| id.ino)), [newer]);
+    machine.check();
+}

@@ -89,7 +89,10 @@ impl Tree {
         };
         let mut seen = BTreeSet::new();
         let nodes = self.list(directory).into_values();
-        nodes.filter(|node| seen.insert(node.ino) || !once).map(bytes).sum::<usize>() as u64
+        nodes
+            .filter(|node| seen.insert(node.ino) || !once)
+            .map(bytes)
+            .sum::<usize>() as u64
     }
 
     /// Returns how many names `ino` has below `directory`.

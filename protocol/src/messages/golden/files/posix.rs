@@ -131,5 +131,8 @@ fn golden_restores() {
     };
     let settings = master::AttributeChange::SettingsOf(crate::FsPath::root());
     assert_eq!(lines("", &[times, settings]), [" 0e02030405", " 0f012f"]);
-    assert_eq!(lines("", &[master::MetadataRead::ListTrashed { after: None }]), [" 0600"]);
+    assert_eq!(
+        lines("", &[master::MetadataRead::ListTrashed { after: None }]),
+        [" 0600"]
+    );
 }

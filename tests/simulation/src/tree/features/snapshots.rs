@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use gabion_client::procedures::snapshot::{RestoreOptions, plan_restore};
+use gabion_client::procedures::restore::{self, Choice, Options, Source};
 use gabion_client::procedures::{Control, Event};
 use gabion_client::{Error, FsPath};
 use parking_lot::Mutex;
@@ -92,9 +92,13 @@ impl Snapshot {
                 sink.lock().push_str(warning);
             }
         });
-        let options = RestoreOptions::default().delete(true).to(to);
+        let options = Options::default().delete(true).to(to).permissions(Choice::Old);
+        let source = Source::Snapshot {
+            path: top(),
+            name: self.name.clone(),
+        };
         let result = insist(async || {
-            let plan = plan_restore(&tree.site.admin, &top(), &self.name, &options).await?;
+            let plan = restore::plan(&tree.site.admin, &source, &options, &control).await?;
             plan.apply(&control).await?.outcome.into_result()
         });
         (result.await, warnings.lock().clone())

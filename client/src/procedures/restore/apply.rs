@@ -1,0 +1,341 @@
+//! Takes the steps of a restore. Each edit names what the plan has seen, so an entry that has changed since is left alone.
+
+use futures_util::{StreamExt as _, stream};
+use gabion_protocol::limits::BATCH_ROWS_MAX;
+use gabion_protocol::messages::master::{EditAction, Op};
+
+use super::comparison::{AT_ONCE, Origin, links};
+use super::steps::Link;
+use super::{Act, Report, Restore, Step};
+use crate::connections::masters::verbatim;
+use crate::data::edit::entry;
+use crate::procedures::Control;
+use crate::procedures::transfer::conditional::attribute_changes;
+use crate::versions::VersionChange;
+use crate::{
+    AttributeChange, AttributeUpdate, Attributes, ChangeOptions, Error, ErrorCode, FsPath, Ino, Metadata, Precondition,
+    QuotaChange,
+};
+
+/// Returns the turn of a step. Steps of the same turn are independent of each other. Those that free space in a quota come first.
+fn turn((index, step): &(usize, Step)) -> (u8, isize) {
+    let depth = step.path.names().count().cast_signed();
+    let length = |found: &Option<Box<Metadata>>| found.as_ref().map(|found| found.entry.length);
+    let is_link = matches!(
+        (&step.link, &step.origin),
+        (Some(Link::Restored(_)), _) | (_, Origin::Trash(_, Some(_)))
+    );
+    match step.act {
+        Act::Move => (0, index.cast_signed()),
+        Act::Remove => (1, 0),
+        Act::Copy if !is_link && length(&step.wanted) <= length(&step.present) => (2, 0),
+        Act::Make => (3, depth),
+        Act::Copy | Act::Change => (4, is_link.into()),
+        Act::Finish => (5, -depth),
+    }
+}
+
+/// Returns the conditions under which `present` is still as the plan has seen it.
+fn unchanged(present: Option<&Metadata>) -> ChangeOptions {
+    match present {
+        None => Precondition::Absent.into(),
+        Some(found) if !found.entry.is_file() => Precondition::Inode(found.entry.ino).into(),
+        // The steps for its other names change the revision of a linked file.
+        Some(found) if links(found) > 1 => Precondition::Version(found.version()).into(),
+        Some(found) => ChangeOptions::from(Precondition::Inode(found.entry.ino)).if_unchanged(found),
+    }
+}
+
+impl Restore {
+    /// Takes the steps. The trash or versions keep whatever they replace or remove. If a restore is interrupted, plan it again to do
+    /// the rest.
+    ///
+    /// # Errors
+    /// [`ErrorCode::Interrupted`]. The errors of single entries are in the report.
+    pub async fn apply(mut self, control: &Control) -> Result<Report, Error> {
+        let mut report = Report::default();
+        report.outcome.failures = std::mem::take(&mut self.conflicts);
+        let mut steps = Vec::from_iter(std::mem::take(&mut self.steps).into_iter().enumerate());
+        steps.sort_by_cached_key(turn);
+        let length = |step: &Step| step.entry().filter(|_| step.act == Act::Copy).map(|entry| entry.length);
+        let (files, bytes) = steps
+            .iter()
+            .filter_map(|(_, step)| length(step))
+            .fold((0, 0), |sum, bytes| (sum.0 + 1, sum.1 + bytes));
+        let phase = control.phase(files, bytes);
+        let meter = phase.file(self.target.as_str(), bytes);
+        for steps in steps.chunk_by(|one, other| turn(one) == turn(other)) {
+            let (mut installed, mut running) = (Vec::new(), stream::FuturesUnordered::new());
+            let mut waiting = steps.iter();
+            loop {
+                while running.len() < AT_ONCE
+                    && !control.is_cancelled()
+                    && !report.outcome.is_hopeless()
+                    && let Some((_, step)) = waiting.next()
+                {
+                    running.push(self.take(step));
+                }
+                let Some((step, result)) = running.next().await else {
+                    break;
+                };
+                meter.advance(length(step).unwrap_or(0));
+                match result {
+                    Ok(ino) => {
+                        report.outcome.succeeded += u64::from(step.act != Act::Finish);
+                        report.files += u64::from(step.act == Act::Copy);
+                        report.directories += u64::from(matches!(step.act, Act::Make | Act::Move));
+                        report.trashed +=
+                            u64::from(matches!(step.act, Act::Remove | Act::Copy) && step.present.is_some());
+                        installed.extend(ino.map(|ino| (step.path.clone(), ino)));
+                    }
+                    Err(error) => report.outcome.failures.push((step.path.to_string(), error)),
+                }
+            }
+            drop(running);
+            control.check()?;
+            report.outcome.skipped += waiting.len() as u64;
+            self.inodes.extend(installed);
+        }
+        Ok(report)
+    }
+
+    /// Takes a step, and returns it with the inode that it has put at its path.
+    async fn take<'a>(&self, step: &'a Step) -> (&'a Step, Result<Option<Ino>, Error>) {
+        let result = verbatim(self.change(step)).await.map_err(|error| match error.code() {
+            ErrorCode::PreconditionFailed if self.extra.precondition.is_none() => {
+                let message = format!("cannot restore {}: another client has changed it meanwhile", step.path);
+                Error::refused(
+                    ErrorCode::Conflict,
+                    message,
+                    "run the same command again to restore it anyway",
+                )
+            }
+            _ => error,
+        });
+        (step, result)
+    }
+
+    fn inode(&self, path: &FsPath) -> Result<Ino, Error> {
+        let message = || format!("{path} has not been restored");
+        self.inodes
+            .get(path)
+            .copied()
+            .ok_or_else(|| Error::new(ErrorCode::NotFound, message()))
+    }
+
+    async fn edit(&self, path: &FsPath, action: EditAction, mut options: ChangeOptions) -> Result<Option<Ino>, Error> {
+        let names = self.client.at(Ino::ROOT).no_symlinks();
+        let rest = options
+            .attributes
+            .changes
+            .split_off(options.attributes.changes.len().min(BATCH_ROWS_MAX));
+        let answer = names.send(Ino::ROOT, path, action, options).await.and_then(entry);
+        let ino = answer
+            .map_err(|error| Error::from(error).context(format!("cannot restore {path}")))?
+            .ino;
+        for changes in rest.chunks(BATCH_ROWS_MAX) {
+            let mut options = ChangeOptions::from(Precondition::Inode(ino));
+            options.attributes.changes = changes.to_vec();
+            names.update(path, options).await?;
+        }
+        Ok(Some(ino))
+    }
+
+    /// Adds the changes that give an entry the times of `wanted`.
+    fn set_times(&self, update: &mut AttributeUpdate, wanted: &Metadata) {
+        if let Some(posix) = wanted.posix {
+            let (modified, accessed) = (posix.modified, posix.accessed);
+            update.modified_ms = Some(modified.ms());
+            update.changes.extend(
+                self.client
+                    .is_upgraded()
+                    .then_some(AttributeChange::Times { modified, accessed }),
+            );
+        }
+    }
+
+    async fn change(&self, step: &Step) -> Result<Option<Ino>, Error> {
+        let (client, path, present) = (&self.client, &step.path, step.present.as_deref());
+        let mut options = unchanged(present);
+        if let Some((parent, _)) = path.parent_and_name() {
+            let (depth, directory) = (parent.names().count() as u32, self.inode(&parent)?);
+            options
+                .attributes
+                .changes
+                .push(AttributeChange::RequireAncestor { depth, directory });
+        }
+        options.no_symlinks = true;
+        let wanted = match (step.act, step.wanted.as_deref(), present, &step.origin) {
+            (Act::Move, _, Some(moved), Origin::Stored(from)) => {
+                options.precondition = Some(Precondition::Absent);
+                options
+                    .attributes
+                    .changes
+                    .push(AttributeChange::RequireInode(moved.entry.ino));
+                let (from_base, from, replace) = (Ino::ROOT, from.clone(), false);
+                return self
+                    .edit(
+                        path,
+                        EditAction::Rename {
+                            from_base,
+                            from,
+                            replace,
+                        },
+                        options,
+                    )
+                    .await;
+            }
+            (Act::Finish, Some(wanted), ..) => return self.finish(step, wanted).await.map(|()| None),
+            (_, Some(wanted), ..) => wanted,
+            (_, None, Some(tree), _) if tree.entry.is_directory() => {
+                return client.move_all_to_trash(path).await.map(|_| None);
+            }
+            (_, None, ..) => return client.at(Ino::ROOT).move_to_trash(path, options).await.map(|()| None),
+        };
+        match &step.link {
+            Some(Link::Restored(other)) => {
+                return self
+                    .edit(
+                        path,
+                        EditAction::HardLink {
+                            file: self.inode(other)?,
+                        },
+                        options,
+                    )
+                    .await;
+            }
+            Some(Link::Live(file)) => match self
+                .edit(path, EditAction::HardLink { file: *file }, options.clone())
+                .await
+            {
+                Err(error) if matches!(error.code(), ErrorCode::NotFound | ErrorCode::WrongRole) => {}
+                linked => return linked,
+            },
+            None => {}
+        }
+        let is_moved = matches!(step.origin, Origin::Trash(..));
+        let (update, none) = (&mut options.attributes, Attributes::default());
+        if !is_moved || step.original.is_some() {
+            let before = if is_moved {
+                step.original.as_deref()
+            } else {
+                present.filter(|_| step.act == Act::Change)
+            };
+            update.mode = wanted.entry.target().is_none().then_some(wanted.entry.mode);
+            update.changes.extend(attribute_changes(
+                wanted.attributes.clone(),
+                before.map_or(&none, |found| &found.attributes),
+            ));
+        }
+        if !is_moved && !wanted.entry.is_directory() {
+            self.set_times(update, wanted);
+        }
+        if *path == self.target {
+            let extra = self.extra.clone();
+            (update.mode, update.modified_ms) = (
+                extra.attributes.mode.or(update.mode),
+                extra.attributes.modified_ms.or(update.modified_ms),
+            );
+            update.changes.retain(|change| {
+                extra.attributes.modified_ms.is_none() || !matches!(change, AttributeChange::Times { .. })
+            });
+            update.changes.extend(extra.attributes.changes);
+            options.precondition = extra.precondition.or(options.precondition);
+        }
+        let action = match (&step.origin, wanted.entry.target()) {
+            _ if step.act == Act::Change => EditAction::Update,
+            (Origin::Trash(what, _), _) => {
+                // The masters of the previous release know only a restore without options, which replaces nothing either.
+                if !client.is_upgraded() && step.original.is_none() {
+                    let (what, to) = (what.clone(), Some(path.clone()));
+                    let answer = client.state.masters.command(Op::Restore { what, to }).await;
+                    return Ok(Some(answer.and_then(entry)?.ino));
+                }
+                EditAction::Restore {
+                    what: what.clone(),
+                    ino: wanted.entry.ino,
+                    replace: present.is_some(),
+                }
+            }
+            (_, Some(target)) if present.is_none() => EditAction::Symlink {
+                target: target.to_owned(),
+            },
+            (_, Some(target)) => EditAction::Link {
+                target: target.to_owned(),
+                replace: true,
+                parents: false,
+                modified_ms: None,
+            },
+            (Origin::Stored(stored), None) if wanted.entry.is_file() => {
+                // Only a snapshot and an old version are sure to stay as the plan has seen them.
+                let is_fixed = stored.is_in_snapshot()
+                    || wanted.version_info().is_some_and(|info| info.is_old)
+                    || wanted.entry.length == 0;
+                let copy = match is_fixed {
+                    true => client.compose(std::slice::from_ref(stored), path, options).await?,
+                    false => client.copy_version(stored, wanted, path, options).await?,
+                };
+                return Ok(Some(copy.entry.ino));
+            }
+            (origin, None) => {
+                let changes = &mut options.attributes.changes;
+                if let (Origin::Stored(stored), Some(_)) = (origin, &wanted.settings) {
+                    changes.extend(
+                        client
+                            .is_upgraded()
+                            .then(|| AttributeChange::SettingsOf(stored.clone())),
+                    );
+                }
+                changes.extend(
+                    wanted
+                        .versioning()
+                        .map(|_| AttributeChange::Versions(VersionChange::Enable)),
+                );
+                EditAction::Mkdir {
+                    parents: false,
+                    mode: wanted.entry.mode,
+                }
+            }
+        };
+        self.edit(path, action, options).await
+    }
+
+    /// Gives a directory the time of `old`, and those settings that would have hindered its entries.
+    async fn finish(&self, step: &Step, old: &Metadata) -> Result<(), Error> {
+        let (client, path, is_new) = (&self.client, &step.path, step.present.is_none());
+        let mut options = ChangeOptions::from(Precondition::Inode(self.inode(path)?));
+        if let Origin::Opened(what) = &step.origin {
+            let action = EditAction::Restore {
+                what: what.clone(),
+                ino: old.entry.ino,
+                replace: true,
+            };
+            match self.edit(path, action, options.clone()).await {
+                // The directory stays in the trash with the entries whose paths are taken.
+                Err(error) if error.code() == ErrorCode::Exists => return Ok(()),
+                Ok(_) if !is_new => return Ok(()),
+                emptied => drop(emptied?),
+            }
+        }
+        self.set_times(&mut options.attributes, old);
+        let now = client.at(Ino::ROOT).no_symlinks().update(path, options).await?;
+        if let (true, Some(old), Some(_)) = (is_new, old.versioning(), now.versioning()) {
+            let lock = old
+                .has_object_lock
+                .then_some(VersionChange::ObjectLock(old.default_retention));
+            if let Some(change) = lock.or(old.is_suspended.then_some(VersionChange::Suspend)) {
+                client.at(Ino::ROOT).update(path, change.into()).await?;
+            }
+        }
+        if let Some(quota) = old
+            .settings
+            .as_ref()
+            .and_then(|settings| settings.quota)
+            .filter(|_| is_new)
+            && client.quota(path).await?.own.limits != quota
+        {
+            client.set_quota(path, QuotaChange::Set(quota)).await?;
+        }
+        Ok(())
+    }
+}

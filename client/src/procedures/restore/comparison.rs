@@ -1,0 +1,403 @@
+//! Pairs each entry of an earlier state with what has its path now. This is the form in which all sources are planned.
+
+use std::collections::BTreeMap;
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use gabion_protocol::messages::master::{Computed, MetadataRead, Response};
+use gabion_protocol::permissions::{OWNER_BITS, Permissions};
+use gabion_protocol::text::printable;
+
+use super::Options;
+use crate::base::error::{Context as _, unpack};
+use crate::procedures::snapshot::holds_same;
+use crate::procedures::tree::lookup::is_absent;
+use crate::procedures::tree::remote_root::RemoteRoot;
+use crate::procedures::{Control, Event};
+use crate::versions::Versioning;
+use crate::{
+    AttributeFilter, Client, Entry, Error, ErrorCode, FileVersion, FsPath, Ino, KeptIn, Metadata, Rights, TrashRef,
+};
+
+/// The number of entries that are processed concurrently.
+pub(super) const AT_ONCE: usize = 64;
+
+/// Where an entry of the earlier state is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// It can be read at this path, and is copied by reference.
+    Stored(FsPath),
+    /// It is moved out of the trash. The copy that stands for a hard link names its original.
+    Trash(TrashRef, Option<FileVersion>),
+    /// It is a directory in the trash, whose entries are moved one by one.
+    Opened(TrashRef),
+    /// Only its description is left, which suffices for a directory or a symlink.
+    Described,
+    /// It is a directory of which nothing is known.
+    Unknown,
+}
+
+/// An entry of the earlier state.
+#[derive(Debug, Clone)]
+pub(super) struct Old {
+    pub(super) found: Metadata,
+    pub(super) origin: Origin,
+    /// Whether it is only needed to hold other entries. An existing directory then stays as it is.
+    pub(super) is_parent: bool,
+    /// The inode as it is now, wherever that is.
+    pub(super) last: Option<Box<Metadata>>,
+}
+
+impl Old {
+    pub(super) fn new(found: Metadata, origin: Origin) -> Self {
+        let (is_parent, last) = (false, None);
+        Self {
+            found,
+            origin,
+            is_parent,
+            last,
+        }
+    }
+
+    /// Returns a private directory for the owner of `child`.
+    pub(super) fn unknown_above(child: Option<&Self>) -> Self {
+        let mut found = Metadata::new(Entry::directory(String::new(), Ino(0), OWNER_BITS));
+        found.attributes.owner = child
+            .map(|child| child.found.attributes.owner.clone())
+            .unwrap_or_default();
+        Self::new(found, Origin::Unknown).into_parent()
+    }
+
+    pub(super) fn into_parent(self) -> Self {
+        Self {
+            is_parent: true,
+            ..self
+        }
+    }
+}
+
+/// What a path had, and what it has now.
+#[derive(Debug, Default)]
+pub(super) struct Pair {
+    pub(super) old: Option<Old>,
+    pub(super) present: Option<Metadata>,
+    /// Whether both have the same kind and the same content.
+    pub(super) is_same: bool,
+    /// Whether `present` is still inside a directory in the trash, which comes back first.
+    pub(super) is_arriving: bool,
+}
+
+/// Which of the present entries a restore may replace.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Replaces {
+    Nothing,
+    /// It leaves them and reports them, but restores the other entries.
+    NothingButContinues,
+    Files,
+    Everything,
+}
+
+/// An earlier state beside the present one.
+pub(super) struct Comparison<'a> {
+    /// This client follows the symlinks in the paths that the user has named.
+    pub(super) named: &'a Client,
+    pub(super) client: Client,
+    pub(super) options: &'a Options,
+    pub(super) control: &'a Control,
+    pub(super) rights: Rights,
+    pub(super) source: FsPath,
+    pub(super) target: FsPath,
+    pub(super) replaces: Replaces,
+    /// Whether the source is a single version, which becomes the newest one even if the file has that content.
+    pub(super) always_copies: bool,
+    /// The pairs by their paths in the target. They include the directories above each path, except for the root.
+    pub(super) pairs: BTreeMap<FsPath, Pair>,
+    /// The directories that get their old paths back by a rename, in that order.
+    pub(super) moves: Vec<(FsPath, FsPath)>,
+}
+
+/// Returns the filter for all that a restore brings back.
+pub(super) fn filter() -> AttributeFilter {
+    use Computed::{Ordinary, Posix, Revision, Settings, Symlinks, Versions};
+    AttributeFilter::computed::<&str>(&[Ordinary, Posix, Revision, Settings, Symlinks, Versions], [])
+}
+
+/// Returns the directories above `path` from the nearest one up, without the root.
+pub(super) fn above(path: &FsPath) -> impl Iterator<Item = FsPath> + use<> {
+    let parent = |path: &FsPath| {
+        path.parent_and_name()
+            .map(|(above, _)| above)
+            .filter(|above| !above.is_root())
+    };
+    std::iter::successors(parent(path), parent)
+}
+
+/// Returns `path`, which begins with `from`, with `to` in place of that beginning.
+pub(super) fn rebase(path: &FsPath, from: &FsPath, to: &FsPath) -> Result<FsPath, Error> {
+    let mut rest = path.names().skip(from.names().count());
+    Ok(rest.try_fold(to.clone(), |path, name| path.join(name))?)
+}
+
+/// Returns the number of names that a file or symlink has.
+pub(super) fn links(found: &Metadata) -> u64 {
+    found
+        .posix
+        .filter(|_| !found.entry.is_directory())
+        .map_or(1, |posix| posix.links)
+}
+
+/// Turns the error for something that does not exist, or that the key may not see, into `None`.
+pub(super) fn known<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
+    match result {
+        Err(error) if is_absent(&error) || error.code() == ErrorCode::WrongRole => Ok(None),
+        found => found.map(Some),
+    }
+}
+
+/// Awaits `work` concurrently, and returns the results in order.
+pub(super) async fn all<T>(work: Vec<impl Future<Output = Result<T, Error>>>) -> Result<Vec<T>, Error> {
+    stream::iter(work).buffered(AT_ONCE).try_collect().await
+}
+
+impl<'a> Comparison<'a> {
+    pub(super) async fn new(client: &'a Client, options: &'a Options, control: &'a Control) -> Result<Self, Error> {
+        // A client learns the feature level with its session.
+        client.state.masters.session().await?;
+        Ok(Self {
+            named: client,
+            client: client.without_symlinks(),
+            options,
+            control,
+            rights: client.rights().await?.rights,
+            source: FsPath::root(),
+            target: FsPath::root(),
+            replaces: Replaces::Everything,
+            always_copies: false,
+            pairs: BTreeMap::new(),
+            moves: Vec::new(),
+        })
+    }
+
+    /// Follows the symlinks in `path`. One at its end is followed only if it leads to a directory.
+    pub(super) async fn resolve(&self, path: &FsPath) -> Result<FsPath, Error> {
+        let is_directory = known(self.named.resolve(path).await)?.is_some_and(|(_, entry)| entry.is_directory());
+        let followed = above(path)
+            .next()
+            .filter(|_| !is_directory)
+            .unwrap_or_else(|| path.clone());
+        match is_directory || followed != *path {
+            true => RemoteRoot::resolve(self.named, &followed).await?.locate(path),
+            false => Ok(followed),
+        }
+    }
+
+    /// Sets the source, and the target that goes with it.
+    pub(super) async fn aim(&mut self, source: FsPath) -> Result<(), Error> {
+        self.target = match &self.options.to {
+            Some(to) => self.resolve(to).await?,
+            None => source.clone(),
+        };
+        self.source = source;
+        Ok(())
+    }
+
+    pub(super) fn is_in_place(&self) -> bool {
+        self.source == self.target
+    }
+
+    pub(super) fn warn(&self, text: &str) {
+        self.control.emit(Event::Warning(&printable(text)));
+    }
+
+    /// Returns what is at `path`, if anything.
+    pub(super) async fn stat(&self, path: &FsPath) -> Result<Option<Metadata>, Error> {
+        match self.client.at(Ino::ROOT).no_symlinks().stat(path, filter()).await {
+            Err(error) if is_absent(&error) => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
+    /// Returns the inode `ino`, which may be in the trash.
+    pub(super) async fn inode(&self, ino: Ino) -> Result<Metadata, Error> {
+        self.client.at(ino).stat(&FsPath::root(), filter()).await
+    }
+
+    /// Returns all entries of a directory. `read` asks for the page after a name.
+    pub(super) async fn list(
+        &self,
+        (base, path): (Ino, &FsPath),
+        read: fn(Option<String>) -> MetadataRead,
+    ) -> Result<Vec<Metadata>, Error> {
+        let (mut entries, mut after) = (Vec::new(), None);
+        loop {
+            let answer = self.client.at(base).query(path, filter(), read(after)).await;
+            let page =
+                unpack!(answer, Response::MetadataPage(page) => page).context(|| format!("cannot list {path}"))?;
+            after = page.continuation();
+            entries.extend(page.entries);
+            if after.is_none() {
+                return Ok(entries);
+            }
+        }
+    }
+
+    /// Returns the depth and the settings of the versioned directory above `path`.
+    pub(super) fn versioning_above(&self, path: &FsPath) -> Option<(usize, Versioning)> {
+        above(path).find_map(|above| {
+            Some((
+                above.names().count(),
+                self.pairs.get(&above)?.present.as_ref()?.versioning()?,
+            ))
+        })
+    }
+
+    /// Adds the entries of `state`, which are named by their old paths, and the directories above them. An entry without an [`Old`]
+    /// did not exist. `when` says where and at which time to look for the directories above an entry.
+    pub(super) async fn add(
+        &mut self,
+        mut state: BTreeMap<FsPath, Option<Old>>,
+        when: impl Fn(&FsPath) -> (KeptIn, i64),
+    ) -> Result<(), Error> {
+        let mut parents = BTreeMap::new();
+        for (path, old) in &state {
+            for above in above(path).take_while(|above| self.is_in_place() || self.source.holds(above)) {
+                if state.get(&above).is_none_or(|known| known.is_none() && old.is_some()) {
+                    parents.entry(above).or_insert_with(|| (when(path), old.as_ref()));
+                }
+            }
+        }
+        let former = parents
+            .iter()
+            .map(|(path, (when, child))| self.former_directory(path, *when, *child));
+        let former = all(Vec::from_iter(former)).await?;
+        let parents = Vec::from_iter(parents.into_keys());
+        state.extend(parents.into_iter().zip(former.into_iter().map(Some)));
+        let paths = state.keys().map(|path| match self.is_in_place() {
+            true => Ok(path.clone()),
+            false => rebase(path, &self.source, &self.target),
+        });
+        let paths = paths.collect::<Result<Vec<_>, Error>>()?;
+        let present = all(Vec::from_iter(paths.iter().map(|path| self.stat(path)))).await?;
+        for ((path, old), present) in paths.into_iter().zip(state.into_values()).zip(present) {
+            self.pairs.insert(
+                path,
+                Pair {
+                    old,
+                    present,
+                    ..Pair::default()
+                },
+            );
+        }
+        self.add_above_target().await
+    }
+
+    /// Adds the directories above the target of which the source knows nothing.
+    pub(super) async fn add_above_target(&mut self) -> Result<(), Error> {
+        for path in above(&self.target) {
+            if !self.pairs.contains_key(&path) {
+                let old = Some(Old::unknown_above(
+                    self.pairs.get(&self.target).and_then(|top| top.old.as_ref()),
+                ));
+                let present = self.stat(&path).await?;
+                self.pairs.insert(
+                    path,
+                    Pair {
+                        old,
+                        present,
+                        ..Pair::default()
+                    },
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the directory that had `path` at a time. An empty one in the trash comes back as itself, with its quota and its policies.
+    pub(super) async fn former_directory(
+        &self,
+        path: &FsPath,
+        (kept_in, at_ms): (KeptIn, i64),
+        child: Option<&Old>,
+    ) -> Result<Old, Error> {
+        let first = TrashRef::Within {
+            path: path.clone(),
+            at_ms: Some(at_ms),
+        };
+        if self.is_in_place()
+            && let Some(removed) = known(self.client.trash_entry(&first).await)?
+            && removed.entry.is_directory()
+            && (removed.entry.children, removed.entry.modified_ms <= at_ms) == (0, true)
+        {
+            return Ok(Old::new(self.inode(removed.id.ino).await?, Origin::Trash(first, None)).into_parent());
+        }
+        Ok(
+            match known(self.client.former_directory(path, kept_in, at_ms).await)?.flatten() {
+                Some(found) => Old::new(found, Origin::Described).into_parent(),
+                None => Old::unknown_above(child),
+            },
+        )
+    }
+
+    /// Finds out which pairs have the same content, and what has become of the inodes that must be copied.
+    pub(super) async fn examine(&mut self) -> Result<(), Error> {
+        let found = all(Vec::from_iter(
+            self.pairs.iter().map(|(path, pair)| self.examine_one(path, pair)),
+        ))
+        .await?;
+        for (pair, (is_same, last)) in self.pairs.values_mut().zip(found) {
+            pair.is_same = is_same;
+            if let Some(old) = &mut pair.old {
+                old.last = old.last.take().or(last);
+            }
+        }
+        Ok(())
+    }
+
+    async fn examine_one(&self, path: &FsPath, pair: &Pair) -> Result<(bool, Option<Box<Metadata>>), Error> {
+        let Some(Old { found, origin, .. }) = &pair.old else {
+            return Ok((false, None));
+        };
+        let special = |found: &Metadata| found.posix.and_then(|posix| posix.special);
+        let is_same = match (&pair.present, origin) {
+            (Some(present), _) if present.entry.is_directory() => found.entry.is_directory(),
+            (Some(present), Origin::Stored(stored)) if !self.always_copies && special(found) == special(present) => {
+                // A file that was linked to another one since must be separated again.
+                let is_linked = present.entry.ino != found.entry.ino && links(present) > links(found);
+                !is_linked && holds_same(&self.client, (stored, path), "", (&found.entry, &present.entry)).await?
+            }
+            _ => false,
+        };
+        let last = match origin {
+            Origin::Stored(stored) if stored.is_in_snapshot() && !is_same => {
+                match known(self.inode(found.entry.ino).await)? {
+                    None if !self.is_in_place() => {
+                        known(self.stat(&rebase(path, &self.target, &self.source)?).await)?.flatten()
+                    }
+                    last => last,
+                }
+            }
+            Origin::Trash(_, Some(original)) => known(self.inode(original.ino).await)?,
+            _ => None,
+        };
+        let is_comparable =
+            |last: &Metadata| std::mem::discriminant(&last.entry.kind) == std::mem::discriminant(&found.entry.kind);
+        Ok((is_same, last.filter(is_comparable).map(Box::new)))
+    }
+}
+
+impl Pair {
+    /// Returns whether the masters will link the original again, in place of its copy in the trash.
+    pub(super) fn relinks(&self) -> bool {
+        matches!(&self.old, Some(Old { origin: Origin::Trash(_, Some(original)), last: Some(last), .. }) if last.version() == *original)
+    }
+
+    /// Returns the permissions of what has the path now, or else of what had it last.
+    pub(super) fn last_permissions(&self) -> Option<Permissions> {
+        let old = self.old.as_ref()?;
+        let kind = |found: &Metadata| std::mem::discriminant(&found.entry.kind);
+        let present = self
+            .present
+            .as_ref()
+            .filter(|present| kind(present) == kind(&old.found));
+        present.or(old.last.as_deref()).map(Permissions::of)
+    }
+}

@@ -1,0 +1,339 @@
+//! Chooses the entries of the trash that a restore brings back.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use gabion_protocol::messages::master::{MetadataRead, Query, Response, TrashCause};
+use gabion_protocol::previous::removed_directories;
+
+use super::Removals;
+use super::comparison::{Comparison, Old, Origin, Pair, Replaces, above, all, known, rebase};
+use crate::base::error::{Context as _, unpack};
+use crate::versions::split_version_position;
+use crate::{Error, ErrorCode, FsPath, KeptIn, TrashEntry, TrashRef};
+
+/// The longest pause within one operation. A file server or a gateway is the same process for weeks.
+const PAUSE_MS: i64 = 60_000;
+
+/// An entry of the trash, and how the masters find it.
+pub(super) type Removal = (TrashEntry, TrashRef);
+
+fn was_removed(entry: &TrashEntry) -> bool {
+    entry
+        .origin
+        .as_ref()
+        .is_none_or(|origin| origin.cause == TrashCause::Removed)
+}
+
+/// Keeps the `removals` of one operation, which are sorted from the newest on. It ends with the one that `is_last`, or else with the
+/// newest. The entries of earlier releases name no operation, and count as one.
+fn keep_operation(removals: &mut Vec<Removal>, is_last: impl Fn(&TrashEntry) -> bool) {
+    let last = removals
+        .iter()
+        .position(|(entry, _)| entry.origin.is_some() && is_last(entry));
+    removals.drain(..last.unwrap_or(0));
+    let operation = |entry: &TrashEntry| {
+        entry
+            .origin
+            .as_ref()
+            .map(|origin| (origin.operation, origin.user.clone(), origin.uid))
+    };
+    let Some((wanted, mut since_ms)) = removals.first().map(|(last, _)| (operation(last), last.removed_ms)) else {
+        return;
+    };
+    removals.retain(|(entry, _)| {
+        let belongs =
+            operation(entry) == wanted && (wanted.is_none() || since_ms.saturating_sub(entry.removed_ms) <= PAUSE_MS);
+        since_ms = if belongs { entry.removed_ms } else { since_ms };
+        belongs
+    });
+}
+
+impl Comparison<'_> {
+    pub(super) async fn with_trash_entry(&mut self, what: &TrashRef) -> Result<(), Error> {
+        let (entry, reference) = match (self.named.trash_entry(what).await, what) {
+            (Err(error), TrashRef::Path(path)) if error.is_not_found() => {
+                self.find_within(path, None).await?.ok_or(error)?
+            }
+            (found, TrashRef::Within { .. }) => (found?, what.clone()),
+            (found, _) => found.map(|entry| (entry.clone(), TrashRef::Ino(entry.id.ino)))?,
+        };
+        // The entry was removed from a path without symlinks. One that is there now would lead it into another directory.
+        self.aim(entry.path.clone()).await?;
+        self.replaces = match (self.options.force, was_removed(&entry) || !self.is_in_place()) {
+            (true, _) => Replaces::Everything,
+            (false, true) => Replaces::Nothing,
+            (false, false) => Replaces::Files,
+        };
+        let removed_ms = entry.removed_ms;
+        let state = self.describe_removals(vec![(entry, reference)]).await?;
+        self.add(state, |_| (KeptIn::Trash, removed_ms)).await?;
+        let is_missing = |above: &FsPath| self.pairs.get(above).is_some_and(|pair| pair.present.is_none());
+        if let Some(missing) = above(&self.target).filter(is_missing).last()
+            && above(&missing).all(|above| {
+                self.pairs[&above]
+                    .present
+                    .as_ref()
+                    .is_some_and(|found| found.entry.is_directory())
+            })
+            && !self.options.parents
+        {
+            let message = format!("cannot restore {what}: the directory {missing} does not exist");
+            let help = "use --parents to recreate its parent directories, or --to PATH to restore it elsewhere";
+            return Err(Error::refused(ErrorCode::NotFound, message, help));
+        }
+        self.open_trees().await
+    }
+
+    pub(super) async fn with_removals(&mut self, path: &FsPath, which: Removals) -> Result<(), Error> {
+        self.aim(path.clone()).await?;
+        let at_ms = if let Removals::Since(at_ms) = which {
+            Some(at_ms)
+        } else {
+            None
+        };
+        let mut removals = self.removals_since(at_ms.unwrap_or(i64::MIN)).await?;
+        let is_gone = self.stat(path).await?.is_none();
+        if is_gone
+            && let Some(within) = self.find_within(path, at_ms).await?
+            && removals.iter().all(|(entry, _)| entry.id.ino != within.0.id.ino)
+        {
+            removals.push(within);
+        }
+        let total = removals.len();
+        self.replaces = if self.options.force {
+            Replaces::Everything
+        } else {
+            Replaces::NothingButContinues
+        };
+        // A file that was replaced since the time comes back only if its path has been freed since.
+        let freed = Vec::from_iter(
+            removals
+                .iter()
+                .filter(|(entry, _)| was_removed(entry))
+                .map(|(entry, _)| entry.path.clone()),
+        );
+        let freed = BTreeSet::from_iter(freed.into_iter().filter(|_| at_ms.is_some()));
+        let is_freed = |path: &FsPath| freed.contains(path) || above(path).any(|above| freed.contains(&above));
+        removals.retain(|(entry, _)| self.options.force || was_removed(entry) || is_freed(&entry.path));
+        removals.sort_by_key(|(entry, _)| Reverse(entry.id.removed));
+        match which {
+            Removals::Last => keep_operation(&mut removals, |entry| is_gone && entry.path == *path),
+            Removals::With(ino) => keep_operation(&mut removals, |entry| entry.id.ino == ino),
+            Removals::All | Removals::Since(_) => {}
+        }
+        let versions = self.removed_versions(which, &mut removals).await?;
+        // Each path gets its newest removal, or its first one since the time.
+        if at_ms.is_some() || which == Removals::Last && self.options.force {
+            removals.reverse();
+        }
+        let mut chosen = BTreeMap::<FsPath, Removal>::new();
+        for removal in removals {
+            // What was removed after a directory above it belongs to a later directory of that name.
+            if at_ms.is_none() || !above(&removal.0.path).any(|above| chosen.contains_key(&above)) {
+                chosen.entry(removal.0.path.clone()).or_insert(removal);
+            }
+        }
+        let mut times = BTreeMap::from_iter(
+            chosen
+                .iter()
+                .map(|(path, (entry, _))| (path.clone(), (KeptIn::Trash, entry.removed_ms))),
+        );
+        let (left, is_old) = (
+            total - chosen.len(),
+            chosen.values().any(|(entry, _)| entry.origin.is_none()),
+        );
+        let mut state = self.describe_removals(Vec::from_iter(chosen.into_values())).await?;
+        for (path, old, removed_ms) in versions {
+            times.entry(path.clone()).or_insert((KeptIn::Versions, removed_ms));
+            state.entry(path).or_insert(Some(old));
+        }
+        for loss in self.client.trash_losses(path).await? {
+            self.warn(&format!(
+                "lack of space has cost the trash {} entries from {}",
+                loss.entries, loss.directory
+            ));
+        }
+        let Some(first_ms) = times.values().map(|(_, removed_ms)| *removed_ms).min() else {
+            let message = format!("cannot restore {path}: the trash has nothing that was removed from there");
+            let help = "list the trash with `gabion trash list`; to bring back files that were replaced, use --force";
+            return Err(Error::refused(ErrorCode::NotFound, message, help));
+        };
+        if is_old {
+            self.add_forgotten_directories(&mut state, at_ms.unwrap_or(first_ms.saturating_sub(PAUSE_MS)), at_ms)
+                .await?;
+        }
+        if left > 0 && which == Removals::Last {
+            self.control.note(&format!(
+                "the trash has {left} more from other operations; choose those with --at TIME, --all or --force"
+            ));
+        }
+        self.add(state, |path| {
+            times.get(path).copied().unwrap_or((KeptIn::Trash, first_ms))
+        })
+        .await?;
+        self.open_trees().await
+    }
+
+    /// Returns the entries that have left the source since `at_ms`.
+    pub(super) async fn removals_since(&self, at_ms: i64) -> Result<Vec<Removal>, Error> {
+        let mut entries = self.client.trash_below(&[&self.source]).await?;
+        // An old version that was displaced from its archive has no path to return to.
+        entries.retain(|entry| entry.removed_ms >= at_ms && split_version_position(entry.path.as_str()).is_none());
+        Ok(Vec::from_iter(
+            entries
+                .into_iter()
+                .map(|entry| (entry.clone(), TrashRef::Ino(entry.id.ino))),
+        ))
+    }
+
+    /// Returns what was removed from `path`, whether alone or together with a directory above it.
+    pub(super) async fn find_within(&self, path: &FsPath, at_ms: Option<i64>) -> Result<Option<Removal>, Error> {
+        let within = |at_ms| TrashRef::Within {
+            path: path.clone(),
+            at_ms,
+        };
+        let found = known(self.client.trash_entry(&within(at_ms)).await)?;
+        Ok(found.map(|entry| (entry.clone(), within(Some(entry.removed_ms)))))
+    }
+
+    pub(super) async fn describe_removals(
+        &self,
+        removals: Vec<Removal>,
+    ) -> Result<BTreeMap<FsPath, Option<Old>>, Error> {
+        let found = all(Vec::from_iter(
+            removals.iter().map(|(entry, _)| self.inode(entry.id.ino)),
+        ))
+        .await?;
+        let describe = |((entry, reference), found): (Removal, _)| {
+            let origin = Origin::Trash(reference, entry.origin.and_then(|origin| origin.original));
+            (entry.path, Some(Old::new(found, origin)))
+        };
+        Ok(removals.into_iter().zip(found).map(describe).collect())
+    }
+
+    /// Adds the empty directories that release 0.4.0 has removed since `since_ms`. It kept only their permissions.
+    pub(super) async fn add_forgotten_directories(
+        &self,
+        state: &mut BTreeMap<FsPath, Option<Old>>,
+        since_ms: i64,
+        created_until_ms: Option<i64>,
+    ) -> Result<(), Error> {
+        let mut after = None;
+        loop {
+            let query = Query::RemovedDirectories {
+                path: self.source.clone(),
+                at_ms: since_ms,
+                after: after.take(),
+            };
+            let answer = self
+                .client
+                .state
+                .masters
+                .query(query)
+                .await
+                .map(removed_directories::upgrade);
+            let page = unpack!(answer, Response::RemovedDirectories { directories, more } => (directories, more));
+            let (directories, more) =
+                known(page.context(|| format!("cannot list {}", self.source)))?.unwrap_or_default();
+            for removed in directories {
+                let path = after.insert(removed.path);
+                if removed.removed_ms >= since_ms
+                    && removed.created_ms <= created_until_ms.unwrap_or(i64::MAX)
+                    && !state.contains_key(path)
+                {
+                    let old = self
+                        .former_directory(path, (KeptIn::Trash, removed.removed_ms), None)
+                        .await?;
+                    state.insert(path.clone(), Some(old));
+                }
+            }
+            if !more {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Adds the entries of each directory in the trash that cannot come back in one step. One that is merged into an existing directory
+    /// cannot, and neither can one whose files need versions. The others bring their entries along, which then count as present.
+    pub(super) async fn open_trees(&mut self) -> Result<(), Error> {
+        let is_tree =
+            |old: &Old| old.found.entry.is_directory() && matches!(old.origin, Origin::Trash(..)) && !old.is_parent;
+        let trees = self
+            .pairs
+            .iter()
+            .filter(|(_, pair)| pair.old.as_ref().is_some_and(is_tree));
+        let mut pending = BTreeSet::from_iter(trees.map(|(path, _)| path.clone()));
+        while let Some(path) = pending.pop_first() {
+            let Some(Pair {
+                old: Some(old),
+                present,
+                is_arriving: false,
+                ..
+            }) = self.pairs.get(&path)
+            else {
+                continue;
+            };
+            let (Origin::Trash(reference, _), entry) = (old.origin.clone(), old.found.entry.clone()) else {
+                continue;
+            };
+            let merges = present.as_ref().is_some_and(|present| present.entry.is_directory())
+                && self.replaces != Replaces::Nothing;
+            let needs_versions =
+                entry.children > 0 && self.client.is_upgraded() && self.versioning_above(&path).is_some();
+            if entry.children == 0 && !merges {
+                continue;
+            }
+            let removed = self.client.trash_entry(&reference).await?;
+            let within = |inside: &FsPath| {
+                let (path, at_ms) = (rebase(inside, &path, &removed.path)?, Some(removed.removed_ms));
+                Ok::<_, Error>(TrashRef::Within { path, at_ms })
+            };
+            if !merges && !needs_versions {
+                let after = self.pairs.range(path.clone()..).map(|(other, _)| other).skip(1);
+                let after = after.take_while(|other| other.as_str().starts_with(path.as_str()));
+                for inside in Vec::from_iter(after.filter(|other| path.holds(other)).cloned()) {
+                    let found = known(self.client.trash_entry(&within(&inside)?).await)?;
+                    if let Some(found) = found.filter(|found| found.id.removed == removed.id.removed) {
+                        let present = Some(self.inode(found.id.ino).await?);
+                        let pair = self.pairs.entry(inside).or_default();
+                        (pair.present, pair.is_arriving) = (present, true);
+                    }
+                }
+                continue;
+            }
+            if !self.client.is_upgraded() {
+                let message = format!("cannot merge {} into {path} during an upgrade", removed.path);
+                return Err(Error::refused(
+                    ErrorCode::WrongVersion,
+                    message,
+                    "finish the upgrade, or restore it with --to PATH",
+                ));
+            }
+            let entries = self
+                .list((entry.ino, &FsPath::root()), |after| MetadataRead::ListTrashed {
+                    after,
+                })
+                .await?;
+            let paths = entries
+                .iter()
+                .map(|found| path.join(&found.entry.name))
+                .collect::<Result<Vec<_>, _>>()?;
+            let present = all(Vec::from_iter(paths.iter().map(|path| self.stat(path)))).await?;
+            for ((inside, found), present) in paths.into_iter().zip(entries).zip(present) {
+                let old = Old::new(found, Origin::Trash(within(&inside)?, None));
+                pending.extend(is_tree(&old).then(|| inside.clone()));
+                let pair = Pair {
+                    old: Some(old),
+                    present,
+                    ..Pair::default()
+                };
+                self.pairs.insert(inside, pair);
+            }
+            if let Some(old) = self.pairs.get_mut(&path).and_then(|pair| pair.old.as_mut()) {
+                old.origin = Origin::Opened(reference);
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,389 @@
+//! Chooses the versions that a restore brings back.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Removals;
+use super::comparison::{Comparison, Old, Origin, Replaces, above, filter, known};
+use super::from_trash::Removal;
+use crate::procedures::tree::lookup::is_absent;
+use crate::procedures::tree::place::remote_below;
+use crate::versions::{VERSIONS_DIRECTORY, VersionId, VersionPage, Versioning, archived_path, existed_since_ms};
+use crate::{Error, ErrorCode, FsPath, Ino, KeptIn, KeyQuery, Metadata, Walk};
+
+/// The longest pause between the delete markers of one operation. Unlike the entries of the trash, they do not name it.
+const PAUSE_MS: i64 = 1_000;
+
+fn is_marker(version: &Metadata) -> bool {
+    version.version_info().is_some_and(|info| info.is_marker)
+}
+
+fn is_old(version: &Metadata) -> bool {
+    version.version_info().is_some_and(|info| info.is_old)
+}
+
+/// Returns the one of a file's `versions` that was current at `at_ms`, and whether a later one is the null version.
+///
+/// While versioning is suspended, a file becomes a new null version when it is restored. Only its modification time then shows that
+/// it is older. It counts if that lies before `at_ms`, and after the time of the numbered version.
+fn pick(versions: &[Metadata], at_ms: i64, is_suspended: bool) -> (Option<&Metadata>, bool) {
+    let later = versions
+        .iter()
+        .take_while(|version| existed_since_ms(version) > at_ms)
+        .count();
+    let is_null =
+        |version: &&Metadata| is_suspended && version.version_info().is_some_and(|info| info.id() == VersionId::Null);
+    let null = versions[..later].iter().find(is_null);
+    let candidates = null
+        .filter(|null| null.entry.modified_ms <= at_ms)
+        .into_iter()
+        .chain(versions.get(later));
+    (
+        candidates
+            .filter(|version| !is_marker(version))
+            .max_by_key(|version| version.entry.modified_ms),
+        null.is_some(),
+    )
+}
+
+/// Describes the `version` of `path` in the versioned directory `root`. All `versions` of that path begin with the newest.
+fn stored(root: &FsPath, path: &FsPath, version: &Metadata, versions: &[Metadata]) -> Result<Old, Error> {
+    let key = Vec::from_iter(path.names().skip(root.names().count())).join("/");
+    let at = match version.version_info().filter(|info| info.is_old) {
+        Some(info) => remote_below(&root.join(VERSIONS_DIRECTORY)?, &archived_path(&key, info.number))?,
+        None => path.clone(),
+    };
+    let is_comparable = |last: &&Metadata| !is_marker(last) && last.entry.is_file() == version.entry.is_file();
+    let last = versions.iter().find(is_comparable).cloned().map(Box::new);
+    Ok(Old {
+        last,
+        ..Old::new(version.clone(), Origin::Stored(at))
+    })
+}
+
+impl Comparison<'_> {
+    pub(super) async fn with_version(&mut self, path: &FsPath, id: Option<VersionId>) -> Result<(), Error> {
+        self.aim(self.resolve(path).await?).await?;
+        let versions = self.versions_of_source().await?;
+        let found = match id {
+            Some(id) => {
+                self.client
+                    .at(Ino::ROOT)
+                    .find_version(&self.source, Some(id), filter())
+                    .await?
+                    .1
+            }
+            None => {
+                let message = format!("cannot restore {path}: no file at this path has an old version");
+                let help = "list the versions with `gabion versions list`; to restore a directory, add --at TIME";
+                let previous = versions.iter().find(|version| is_old(version) && !is_marker(version));
+                previous
+                    .cloned()
+                    .ok_or_else(|| Error::refused(ErrorCode::NotFound, message, help))?
+            }
+        };
+        if let (true, Some(id)) = (is_marker(&found), id) {
+            return Err(Error::new(
+                ErrorCode::InvalidArgument,
+                format!("cannot restore {path}: version {id} is a delete marker"),
+            ));
+        }
+        self.add_version(&found, &versions).await
+    }
+
+    async fn add_version(&mut self, version: &Metadata, versions: &[Metadata]) -> Result<(), Error> {
+        let root = self
+            .versioned_directory()
+            .await?
+            .map_or_else(FsPath::root, |(root, _)| root);
+        let old = stored(&root, &self.source, version, versions)?;
+        self.replaces = if self.is_in_place() || self.options.force {
+            Replaces::Files
+        } else {
+            Replaces::Nothing
+        };
+        self.always_copies = true;
+        let state = BTreeMap::from([(self.source.clone(), Some(old))]);
+        self.add(state, |_| (KeptIn::Versions, existed_since_ms(version))).await
+    }
+
+    pub(super) async fn with_versions(&mut self, path: &FsPath, at_ms: i64) -> Result<(), Error> {
+        self.aim(self.resolve(path).await?).await?;
+        let versions = self.versions_of_source().await?;
+        if let (Some(version), _) = pick(&versions, at_ms, false) {
+            return self.add_version(version, &versions).await;
+        }
+        let (source, target, is_in_place) = (self.source.clone(), self.target.clone(), self.is_in_place());
+        let refuse = |why: &str, help: &str| {
+            Err(Error::refused(
+                ErrorCode::InvalidArgument,
+                format!("cannot restore {source}{why}"),
+                help,
+            ))
+        };
+        if !is_in_place && (self.options.delete || source.holds(&target) || target.holds(&source)) {
+            return refuse(
+                &format!(" to {target}"),
+                "choose a directory that is neither inside the tree nor above it, and omit --delete",
+            );
+        }
+        let enable = "enable versioning with `gabion versions enable`";
+        let Some((root, Versioning { is_suspended, .. })) = self.versioned_directory().await? else {
+            return refuse(": it is not in a versioned directory that this key can read", enable);
+        };
+        if is_suspended && is_in_place && self.client.trash_summary().await?.keep_ms == 0 {
+            return refuse(
+                ": neither versions nor the trash would keep the files that this replaces",
+                enable,
+            );
+        }
+        if is_suspended {
+            self.warn("versioning is suspended, so a file that has been overwritten may have no version of that time");
+        }
+        self.replaces = if self.options.delete {
+            Replaces::Everything
+        } else {
+            Replaces::Files
+        };
+
+        let (mut state, mut directories) = (BTreeMap::new(), BTreeSet::new());
+        let (mut displaced, mut altered) = (Vec::new(), None);
+        let choose = |path: FsPath, versions: &[Metadata]| {
+            let (then, has_later_null) = pick(versions, at_ms, is_suspended);
+            let now = versions.first().filter(|newest| !is_marker(newest));
+            displaced.extend(has_later_null.then(|| (path.clone(), then.map(|then| then.entry.modified_ms))));
+            directories.extend(then.into_iter().flat_map(|_| above(&path)));
+            match then {
+                Some(then) if !is_old(then) && existed_since_ms(then) <= at_ms && then.changed_ms > at_ms => {
+                    altered = Some(path.clone())
+                }
+                Some(then) if existed_since_ms(then) > at_ms => {
+                    self.warn(&format!(
+                        "{path} was stored after that time, but counts as older because of its modification time"
+                    ));
+                }
+                Some(_) | None => {}
+            }
+            match then {
+                Some(then) if is_old(then) || !is_in_place => {
+                    drop(state.insert(path.clone(), Some(stored(&root, &path, then, versions)?)))
+                }
+                None if now.is_some() && self.options.delete => drop(state.insert(path, None)),
+                Some(_) | None => {}
+            }
+            Ok(())
+        };
+        self.each_key(&source, "", choose).await?;
+        if let Some(path) = altered {
+            self.warn(&format!(
+                "{path} may have had other permissions or attributes at that time; only snapshots keep such changes"
+            ));
+        }
+        self.add_from_trash(&mut state, displaced, at_ms).await?;
+        self.add_unversioned(&mut state, &directories, at_ms).await?;
+        self.add_forgotten_directories(&mut state, at_ms, Some(at_ms)).await?;
+        if state.values().all(Option::is_none)
+            && !self
+                .stat(&source)
+                .await?
+                .is_some_and(|found| found.entry.is_directory())
+        {
+            let message = format!("cannot restore {path}: nothing was there at that time");
+            return Err(Error::refused(
+                ErrorCode::NotFound,
+                message,
+                "list the versions with `gabion versions list`",
+            ));
+        }
+        self.add(state, |_| (KeptIn::Versions, at_ms)).await?;
+        // The directories of the tree get their old permissions too.
+        for (_, pair) in self.pairs.iter_mut().filter(|(path, _)| target.holds(path)) {
+            if let Some(old) = pair.old.as_mut().filter(|old| old.origin != Origin::Unknown) {
+                old.is_parent = false;
+            }
+        }
+        self.open_trees().await
+    }
+
+    /// Adds what has gone to the trash since `at_ms`, because no version keeps it. `displaced` has the paths whose null version may
+    /// be there, each with the modification time of its best numbered version.
+    async fn add_from_trash(
+        &self,
+        state: &mut BTreeMap<FsPath, Option<Old>>,
+        displaced: Vec<(FsPath, Option<i64>)>,
+        at_ms: i64,
+    ) -> Result<(), Error> {
+        let mut removals = self.removals_since(at_ms).await?;
+        removals.retain(|(removed, _)| {
+            let has_data = removed.entry.length > 0 && removed.entry.target().is_none();
+            !has_data && state.get(&removed.path).is_none_or(Option::is_none)
+        });
+        // A path keeps the last of its entries, which must be the first removal.
+        removals.sort_by_key(|(removed, _)| std::cmp::Reverse(removed.id.removed));
+        for (path, version_ms) in displaced {
+            let first = self.find_within(&path, Some(at_ms)).await?;
+            removals.extend(
+                first.filter(|(removed, _)| removed.entry.is_file() && Some(removed.entry.modified_ms) > version_ms),
+            );
+        }
+        removals.retain(|(removed, _)| removed.entry.modified_ms <= at_ms);
+        for (path, mut old) in self.describe_removals(removals).await? {
+            // A restore to another path leaves the trash as it is.
+            match old.as_mut().filter(|_| !self.is_in_place()) {
+                Some(old) if old.found.entry.is_file() => {
+                    self.warn(&format!(
+                        "only the trash has {path} as it was at that time; use `gabion trash restore --to`"
+                    ));
+                    continue;
+                }
+                Some(old) => old.origin = Origin::Described,
+                None => {}
+            }
+            state.insert(path, old);
+        }
+        Ok(())
+    }
+
+    /// Adds the present entries that have no versions, such as directories. Their modification time tells whether they existed at
+    /// `at_ms`. The `directories` did in any case.
+    async fn add_unversioned(
+        &self,
+        state: &mut BTreeMap<FsPath, Option<Old>>,
+        directories: &BTreeSet<FsPath>,
+        at_ms: i64,
+    ) -> Result<(), Error> {
+        if self.is_in_place() && !self.options.delete {
+            return Ok(());
+        }
+        let mut walk = Walk::new(self.client.clone(), self.source.clone());
+        while let Some(next) = walk.next().await {
+            let Some((path, entry)) = known(next)? else { continue };
+            let existed = entry.modified_ms <= at_ms || directories.contains(&path);
+            if entry.is_file() && entry.length > 0 || state.contains_key(&path) || existed && self.is_in_place() {
+                continue;
+            }
+            let has_versions =
+                |found: &Metadata| entry.is_file() && found.posix.is_none_or(|posix| posix.special.is_none());
+            let Some(found) = self.stat(&path).await?.filter(|found| !has_versions(found)) else {
+                continue;
+            };
+            match (existed, entry.is_directory()) {
+                (true, true) => drop(state.insert(path, Some(Old::new(found, Origin::Described)))),
+                (true, false) => drop(state.insert(path.clone(), Some(Old::new(found, Origin::Stored(path))))),
+                (false, _) if self.options.delete => drop(state.insert(path, None)),
+                (false, _) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the versioned files that `which` removals have taken from the source, each with the time of its removal. If those
+    /// make up a later operation than the `removals` in the trash, it clears them.
+    pub(super) async fn removed_versions(
+        &self,
+        which: Removals,
+        removals: &mut Vec<Removal>,
+    ) -> Result<Vec<(FsPath, Old, i64)>, Error> {
+        let (Some((root, _)), false) = (self.versioned_directory().await?, which == Removals::All) else {
+            return Ok(Vec::new());
+        };
+        let mut removed = Vec::new();
+        let mut choose = |path: FsPath, versions: &[Metadata]| {
+            if let [marker, last, ..] = versions
+                && is_marker(marker)
+                && !is_marker(last)
+            {
+                removed.push((
+                    path.clone(),
+                    stored(&root, &path, last, versions)?,
+                    existed_since_ms(marker),
+                ));
+            }
+            Ok(())
+        };
+        choose(self.source.clone(), &self.versions_of_source().await?)?;
+        if known(self.each_key(&self.source, "", choose).await)?.is_none() {
+            self.warn("versions keep the files that were removed there, and this key may not read those");
+        }
+        let mut times = Vec::from_iter(
+            removed
+                .iter()
+                .map(|(_, _, ms)| *ms)
+                .chain(removals.iter().map(|(entry, _)| entry.removed_ms)),
+        );
+        times.sort_unstable();
+        let after_pause = times
+            .windows(2)
+            .rfind(|pair| pair[1].saturating_sub(pair[0]) > PAUSE_MS);
+        let mut since_ms = after_pause.map_or(i64::MIN, |pair| pair[1]);
+        match (which, removals.first(), removals.last()) {
+            (Removals::Since(at_ms), ..) => since_ms = at_ms,
+            (_, Some((last, _)), _) if last.removed_ms < since_ms => removals.clear(),
+            (_, _, Some((first, _))) => since_ms = since_ms.min(first.removed_ms),
+            _ => {}
+        }
+        removed.retain(|(_, _, removed_ms)| *removed_ms >= since_ms);
+        Ok(removed)
+    }
+
+    /// Returns the versioned directory at or above the source.
+    async fn versioned_directory(&self) -> Result<Option<(FsPath, Versioning)>, Error> {
+        for path in std::iter::once(self.source.clone()).chain(above(&self.source)) {
+            if let Some(settings) = self.stat(&path).await?.and_then(|found| found.versioning()) {
+                return Ok(Some((path, settings)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the versions at the path of the source itself, from the newest on.
+    async fn versions_of_source(&self) -> Result<Vec<Metadata>, Error> {
+        let mut found = Vec::new();
+        if let Some((directory, name)) = self.source.parent_and_name() {
+            let keep = |_, versions: &[Metadata]| {
+                found = versions.to_vec();
+                Ok(())
+            };
+            known(self.each_key(&directory, name, keep).await)?;
+        }
+        Ok(found)
+    }
+
+    /// Calls `each` with the versions of every path below `directory`, or only with those of `name` unless that is empty.
+    async fn each_key(
+        &self,
+        directory: &FsPath,
+        name: &str,
+        mut each: impl FnMut(FsPath, &[Metadata]) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let mut query = KeyQuery {
+            prefix: name.to_owned(),
+            is_recursive: name.is_empty(),
+            attributes: filter(),
+            ..KeyQuery::default()
+        };
+        let (mut key, mut versions) = (String::new(), Vec::new());
+        loop {
+            let page = match self.client.list_versions(directory, query.clone()).await {
+                Err(error) if is_absent(&error) => VersionPage::default(),
+                page => page?,
+            };
+            query.after = page.next;
+            for listed in page.versions {
+                if !name.is_empty() && listed.key != name {
+                    query.after = None;
+                    break;
+                }
+                if listed.key != key && !versions.is_empty() {
+                    each(remote_below(directory, &key)?, &std::mem::take(&mut versions))?;
+                }
+                key = listed.key;
+                versions.extend(listed.metadata);
+            }
+            match (&query.after, versions.is_empty()) {
+                (Some(_), _) => {}
+                (None, true) => return Ok(()),
+                (None, false) => return each(remote_below(directory, &key)?, &versions),
+            }
+        }
+    }
+}

@@ -1,0 +1,506 @@
+//! Decides what a restore does with each pair of a [`Comparison`], and which permissions the result gets. This does no I/O.
+
+use std::collections::BTreeMap;
+
+use gabion_protocol::access::s3::{BUCKET_PREFIX, CREATED, OBJECT_ACL};
+use gabion_protocol::permissions::{
+    Intent, NewEntry, Permissions, SETGID, SETUID, WINDOWS_ACL, decide as permissions_for,
+};
+
+use super::comparison::{Comparison, Old, Origin, Pair, Replaces, above, links};
+use super::{Choice, Restore};
+use crate::{ChangeOptions, Entry, Error, ErrorCode, FsPath, Ino, Metadata, Right};
+
+/// The prefixes of the attributes with which a gateway or the CSI driver governs an existing entry. A restore leaves them as they are.
+const SETTINGS: [&str; 6] = [
+    BUCKET_PREFIX,
+    CREATED,
+    OBJECT_ACL,
+    "s3.access-key",
+    "recorded.",
+    "user.gabion.volume",
+];
+/// The rules that delete a bucket's objects. They come back only if the bucket had them to the end.
+const LIFECYCLE: &str = "s3-bucket.lifecycle";
+
+/// What a step does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Act {
+    /// Gives a renamed directory its old path.
+    Move,
+    /// Moves an entry to the trash, because it is newer or in the way.
+    Remove,
+    /// Brings back a directory.
+    Make,
+    /// Brings back a file or symlink.
+    Copy,
+    /// Gives an existing entry its old attributes.
+    Change,
+    /// Gives a directory what must wait until it has its entries.
+    #[doc(hidden)]
+    Finish,
+}
+
+/// Another name of the inode that a step brings back.
+#[derive(Debug, Clone)]
+pub(super) enum Link {
+    /// The inode is still in use, unless the restore removes its last name.
+    Live(Ino),
+    /// Another step puts the inode at this path.
+    Restored(FsPath),
+}
+
+/// The change of one entry.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Step {
+    /// What is done.
+    pub act: Act,
+    /// The path of the entry.
+    pub path: FsPath,
+    /// The entry as it will be; `None` if it is removed.
+    pub(super) wanted: Option<Box<Metadata>>,
+    /// The entry that is removed, replaced, moved or changed.
+    pub(super) present: Option<Box<Metadata>>,
+    pub(super) origin: Origin,
+    /// The entry as its origin has it, if its attributes differ from the wanted ones.
+    pub(super) original: Option<Box<Metadata>>,
+    pub(super) link: Option<Link>,
+}
+
+impl Step {
+    fn new(act: Act, path: &FsPath, present: Option<&Metadata>) -> Self {
+        let (path, present) = (path.clone(), present.cloned().map(Box::new));
+        Self {
+            act,
+            path,
+            wanted: None,
+            present,
+            origin: Origin::Described,
+            original: None,
+            link: None,
+        }
+    }
+
+    /// Returns the entry that the step brings back, or else the one that it removes or moves.
+    #[must_use]
+    pub fn entry(&self) -> Option<&Entry> {
+        self.wanted.as_ref().or(self.present.as_ref()).map(|found| &found.entry)
+    }
+
+    /// Returns whether the step brings back a directory together with its entries.
+    #[must_use]
+    pub fn brings_tree(&self) -> bool {
+        self.act == Act::Make && matches!(self.origin, Origin::Trash(..))
+    }
+}
+
+/// What the entries of a directory must know about it.
+#[derive(Debug, Clone, Copy, Default)]
+struct Directory {
+    /// Whether it or a directory above it lets somebody pass who could not before.
+    is_exposed: bool,
+    /// Whether its entries change, and whether it keeps newer ones.
+    is_touched: bool,
+    keeps_newer: bool,
+}
+
+struct Planner<'a> {
+    of: &'a Comparison<'a>,
+    restore: Restore,
+    /// The directories that the earlier state and the result both have.
+    directories: BTreeMap<FsPath, Directory>,
+    /// For each inode with several names, the path whose entry the other names are linked to.
+    leaders: BTreeMap<Ino, &'a FsPath>,
+    narrowed: Vec<(&'a FsPath, u32, u32)>,
+}
+
+pub(super) fn decide(of: &Comparison<'_>) -> Result<Restore, Error> {
+    let restore = Restore {
+        client: of.client.clone(),
+        target: of.target.clone(),
+        steps: Vec::new(),
+        inodes: BTreeMap::from([(FsPath::root(), Ino::ROOT)]),
+        conflicts: Vec::new(),
+        extra: ChangeOptions::default(),
+    };
+    let directories = BTreeMap::from([(FsPath::root(), Directory::default())]);
+    let mut planner = Planner {
+        of,
+        restore,
+        directories,
+        leaders: BTreeMap::new(),
+        narrowed: Vec::new(),
+    };
+    for (from, to) in &of.moves {
+        let moved = Step::new(Act::Move, to, of.pairs[to].present.as_ref());
+        planner.push(Step {
+            origin: Origin::Stored(from.clone()),
+            ..moved
+        });
+    }
+    for (path, pair) in of.pairs.iter().filter(|(_, pair)| pair.is_same) {
+        if let Some(old) = pair.old.as_ref().filter(|old| links(&old.found) > 1) {
+            planner.leaders.entry(old.found.entry.ino).or_insert(path);
+        }
+    }
+    for (path, pair) in &of.pairs {
+        planner.plan(path, pair)?;
+    }
+    Ok(planner.finish())
+}
+
+impl<'a> Planner<'a> {
+    fn push(&mut self, step: Step) {
+        let from = if let (Act::Move, Origin::Stored(from)) = (step.act, &step.origin) {
+            from
+        } else {
+            &step.path
+        };
+        for (parent, _) in [from, &step.path].into_iter().filter_map(FsPath::parent_and_name) {
+            self.directories.entry(parent).or_default().is_touched |= step.act != Act::Change;
+        }
+        self.restore.steps.push(step);
+    }
+
+    fn plan(&mut self, path: &'a FsPath, pair: &'a Pair) -> Result<(), Error> {
+        let (of, present) = (self.of, pair.present.as_ref());
+        // The directory above has been removed, or stays in the trash.
+        let Some(parent) = self
+            .directories
+            .get_mut(&above(path).next().unwrap_or_else(FsPath::root))
+        else {
+            return Ok(());
+        };
+        let is_exposed = parent.is_exposed;
+        let Some(old) = &pair.old else {
+            parent.keeps_newer |= !of.options.delete;
+            if of.options.delete && present.is_some() {
+                self.push(Step::new(Act::Remove, path, present));
+            }
+            return Ok(());
+        };
+        let is_directory = old.found.entry.is_directory();
+        let is_linked = !is_directory && links(&old.found) > 1 && matches!(old.origin, Origin::Stored(_));
+        let leader = is_linked
+            .then(|| *self.leaders.entry(old.found.entry.ino).or_insert(path))
+            .filter(|leader| *leader != path);
+        if let Some(present) = present {
+            let ino_of = |path: &FsPath| {
+                Some(
+                    of.pairs
+                        .get(path)
+                        .filter(|pair| pair.is_same)?
+                        .present
+                        .as_ref()?
+                        .entry
+                        .ino,
+                )
+            };
+            let is_merged = of.replaces != Replaces::Nothing || old.is_parent;
+            match leader {
+                Some(leader) if ino_of(leader) == Some(present.entry.ino) => return Ok(()),
+                None if pair.is_same && is_merged => return self.keep(path, pair, (old, present), is_exposed),
+                _ if !self.may_replace(path, old, present)? => return Ok(()),
+                _ => {}
+            }
+        }
+        let is_live =
+            |last: &&Metadata| is_linked && of.is_in_place() && !is_exposed && last.version() == old.found.version();
+        let live = old
+            .last
+            .as_deref()
+            .filter(is_live)
+            .map(|last| Link::Live(last.entry.ino));
+        let link = leader.cloned().map(Link::Restored).or(live);
+        // Before the upgrade is finished, the masters do not keep what is replaced.
+        let replaces = |present: &&Metadata| {
+            let fits = present.entry.is_file() || !old.found.entry.is_file() || matches!(old.origin, Origin::Trash(..));
+            fits && !is_directory && !present.entry.is_directory() && link.is_none() && of.client.is_upgraded()
+        };
+        let replaced = present.filter(replaces);
+        if present.is_some() && replaced.is_none() {
+            self.push(Step::new(Act::Remove, path, present));
+        }
+        let mut wanted = self.wanted(path, pair, old, is_exposed)?;
+        if is_directory {
+            self.prepare_directory(path, old, &mut wanted);
+            let is_exposed = is_exposed && wanted.entry.mode & 0o011 != 0;
+            self.directories.insert(
+                path.clone(),
+                Directory {
+                    is_exposed,
+                    ..Directory::default()
+                },
+            );
+        }
+        let differs = (wanted.entry.mode, &wanted.attributes) != (old.found.entry.mode, &old.found.attributes);
+        self.push(Step {
+            wanted: Some(Box::new(wanted)),
+            origin: old.origin.clone(),
+            original: differs.then(|| Box::new(old.found.clone())),
+            link,
+            ..Step::new(if is_directory { Act::Make } else { Act::Copy }, path, replaced)
+        });
+        Ok(())
+    }
+
+    /// Returns whether `old` may take the place of `present`. If not, it either records a conflict or refuses the restore.
+    fn may_replace(&mut self, path: &FsPath, old: &Old, present: &Metadata) -> Result<bool, Error> {
+        let (of, entry) = (self.of, &present.entry);
+        let elsewhere = "use --to PATH to restore it elsewhere";
+        let (code, why, help) = match of.replaces {
+            _ if !of.target.holds(path) && entry.target().is_some() => (
+                ErrorCode::NotDirectory,
+                format!("its path passes through a symlink at {path}"),
+                elsewhere,
+            ),
+            _ if !of.target.holds(path) => (ErrorCode::NotDirectory, format!("{path} is not a directory"), elsewhere),
+            Replaces::Everything => return Ok(true),
+            Replaces::Files if !entry.is_directory() || entry.children == 0 => return Ok(true),
+            Replaces::Files => (
+                ErrorCode::IsDirectory,
+                format!("a newer directory is in the way at {path}"),
+                "rename that directory first",
+            ),
+            Replaces::Nothing if entry.is_directory() && old.found.entry.is_directory() => {
+                let help = "use -r to merge it into the existing directory, or --to PATH to restore it elsewhere";
+                (ErrorCode::Exists, format!("{path} already exists"), help)
+            }
+            Replaces::Nothing if !of.is_in_place() => (
+                ErrorCode::Exists,
+                format!("{path} already exists"),
+                "give --to a path that does not exist",
+            ),
+            Replaces::Nothing | Replaces::NothingButContinues => {
+                let help = "use --force to replace it, or --to PATH to restore it elsewhere";
+                (
+                    ErrorCode::Exists,
+                    format!("{path} already exists, so its earlier state is still in the trash"),
+                    help,
+                )
+            }
+        };
+        let error = Error::refused(code, format!("cannot restore {}: {why}", of.source), help);
+        if of.replaces != Replaces::NothingButContinues || code != ErrorCode::Exists {
+            return Err(error);
+        }
+        self.restore.conflicts.push((path.to_string(), error));
+        Ok(false)
+    }
+
+    /// Plans an entry that has the right content already.
+    fn keep(
+        &mut self,
+        path: &'a FsPath,
+        pair: &Pair,
+        (old, present): (&Old, &Metadata),
+        is_exposed: bool,
+    ) -> Result<(), Error> {
+        let (of, is_directory) = (self.of, present.entry.is_directory());
+        self.restore.inodes.insert(path.clone(), present.entry.ino);
+        // A directory that the user has chosen as the target keeps its permissions. So does another user's entry.
+        let is_chosen = !of.is_in_place() && is_directory && path.holds(&of.target);
+        let is_foreign = of
+            .options
+            .account
+            .as_ref()
+            .is_some_and(|account| !account.names.contains(&present.attributes.owner));
+        let mut wanted = present.clone();
+        if !old.is_parent && !is_chosen && !is_foreign {
+            let restored = self.wanted(path, pair, old, false)?;
+            if matches!(old.origin, Origin::Stored(_)) {
+                let is_setting = |name: &str| SETTINGS.iter().any(|prefix| name.starts_with(prefix));
+                let extended = &mut wanted.attributes.extended;
+                extended.retain(|(name, _)| is_setting(name));
+                extended.extend(
+                    restored
+                        .attributes
+                        .extended
+                        .iter()
+                        .filter(|(name, _)| !is_setting(name))
+                        .cloned(),
+                );
+                (wanted.posix, wanted.entry.modified_ms) = (restored.posix, restored.entry.modified_ms);
+            }
+            set_permissions(&mut wanted, &Permissions::of(&restored));
+        }
+        if is_directory {
+            let (now, then) = (Permissions::of(&wanted), Permissions::of(&old.found));
+            let has_opened = !is_chosen && old.origin != Origin::Unknown && now.admits_more_than(&then);
+            self.directories.entry(path.clone()).or_default().is_exposed =
+                has_opened || is_exposed && now.mode() & 0o011 != 0;
+        }
+        let described = |found: &Metadata| {
+            let time = found
+                .posix
+                .filter(|_| !is_directory && of.client.is_upgraded())
+                .map(|posix| posix.modified);
+            (
+                found.entry.mode,
+                found.attributes.clone(),
+                time,
+                (!is_directory).then_some(found.entry.modified_ms),
+            )
+        };
+        if described(&wanted) != described(present) {
+            self.push(Step {
+                wanted: Some(Box::new(wanted)),
+                ..Step::new(Act::Change, path, Some(present))
+            });
+        }
+        Ok(())
+    }
+
+    /// Returns `old` with the permissions that it gets.
+    fn wanted(&mut self, path: &'a FsPath, pair: &Pair, old: &Old, is_exposed: bool) -> Result<Metadata, Error> {
+        let (options, mut wanted, then) = (self.of.options, old.found.clone(), Permissions::of(&old.found));
+        if options.permissions == Choice::Old || wanted.entry.target().is_some() {
+            return Ok(wanted);
+        }
+        let last = pair.last_permissions().unwrap_or_else(|| then.clone());
+        if then.owner != last.owner
+            && !then.owner.is_empty()
+            && !last.owner.is_empty()
+            && options.permissions == Choice::Narrow
+        {
+            let message = format!(
+                "cannot restore {path}: its owner has changed from {} to {}",
+                then.owner, last.owner
+            );
+            let help = "use --old-permissions to bring back the old owners and permissions, or --keep-owner to keep the new owners";
+            return Err(Error::refused(ErrorCode::Conflict, message, help));
+        }
+        let kind = if wanted.entry.is_directory() {
+            NewEntry::Directory
+        } else {
+            NewEntry::File
+        };
+        let mut both = permissions_for(
+            Intent::Restore {
+                old: &then,
+                last: &last,
+                is_exposed,
+            },
+            kind,
+        );
+        if kind == NewEntry::File
+            && options
+                .account
+                .as_ref()
+                .is_some_and(|account| !account.names.contains(&both.owner))
+        {
+            both.set_mode(both.mode() & !(SETUID | SETGID));
+        }
+        if both != then {
+            // An entry that had no owner loses nothing by keeping its present one.
+            let is_ownerless = then.owner.is_empty() && then.group.is_empty();
+            let unowned = |mut permissions: Permissions| {
+                (permissions.owner, permissions.group) = Default::default();
+                permissions
+            };
+            if !is_ownerless || unowned(both.clone()) != then {
+                self.narrowed.push((path, then.mode(), both.mode()));
+            }
+            set_permissions(&mut wanted, &both);
+        }
+        Ok(wanted)
+    }
+
+    /// Removes from `wanted` what the new directory at `path` must not get, and warns about that.
+    fn prepare_directory(&self, path: &FsPath, old: &Old, wanted: &mut Metadata) {
+        let of = self.of;
+        if old.origin == Origin::Unknown && of.is_in_place() {
+            of.warn(&format!(
+                "recreated {path} with mode 700, because its former permissions are not known"
+            ));
+        }
+        if matches!(old.origin, Origin::Trash(..)) {
+            return;
+        }
+        let rules = old.found.attribute(LIFECYCLE);
+        let had_rules = matches!(old.origin, Origin::Opened(_))
+            || old.last.as_ref().is_some_and(|last| last.attribute(LIFECYCLE) == rules);
+        if rules.is_some() && !(had_rules && of.is_in_place()) {
+            wanted
+                .attributes
+                .extended
+                .retain(|(name, _)| !name.ends_with(LIFECYCLE));
+            of.warn(&format!(
+                "{path} comes back without its lifecycle rules; put them again if you still want them"
+            ));
+        }
+        if path.holds(&of.target) {
+            // A new bucket or volume must not pass for another one.
+            let is_identity = |name: &str| name.starts_with("s3.") || name == "user.gabion.volume" && !of.is_in_place();
+            wanted.attributes.extended.retain(|(name, _)| !is_identity(name));
+        }
+        if let (Some(_), Origin::Stored(stored)) = (wanted.versioning(), &old.origin) {
+            let is_possible =
+                of.is_in_place() && of.rights.allows(Right::Manage, path) && of.versioning_above(path).is_none();
+            let state = if is_possible {
+                "is versioned again"
+            } else {
+                "is not versioned"
+            };
+            of.warn(&format!(
+                "{path} {state}, and its old versions and their locks stay in {stored}/.versions"
+            ));
+            wanted.versions.take_if(|_| !is_possible);
+        }
+    }
+
+    fn finish(mut self) -> Restore {
+        for (path, directory) in &self.directories {
+            let Some(Pair {
+                old: Some(old),
+                present,
+                is_same,
+                ..
+            }) = self.of.pairs.get(path)
+            else {
+                continue;
+            };
+            let time = |found: &Metadata| found.posix.map(|posix| posix.modified);
+            let has_other_time = directory.is_touched || present.as_ref().map(time) != Some(time(&old.found));
+            let is_due = match old.origin {
+                Origin::Stored(_) => !is_same || !old.is_parent && !directory.keeps_newer && has_other_time,
+                Origin::Opened(_) => true,
+                Origin::Trash(..) | Origin::Described | Origin::Unknown => false,
+            };
+            if is_due {
+                let step = Step::new(Act::Finish, path, present.as_ref().filter(|_| *is_same));
+                let wanted = Some(Box::new(old.found.clone()));
+                self.restore.steps.push(Step {
+                    wanted,
+                    origin: old.origin.clone(),
+                    ..step
+                });
+            }
+        }
+        if let Some((path, old, new)) = self.narrowed.first() {
+            let more = match self.narrowed.len() - 1 {
+                0 => String::new(),
+                count => format!(" and {count} more"),
+            };
+            let modes = if old == new {
+                String::new()
+            } else {
+                format!(" (mode {new:03o} instead of {old:03o})")
+            };
+            self.of.warn(&format!(
+                "the old permissions of {path}{modes}{more} might reopen access; to get them, use --old-permissions"
+            ));
+        }
+        self.restore
+    }
+}
+
+fn set_permissions(found: &mut Metadata, permissions: &Permissions) {
+    permissions.apply_to(found);
+    let extended = &mut found.attributes.extended;
+    extended.retain(|(name, _)| name != WINDOWS_ACL);
+    extended.extend(permissions.windows_acl.clone().map(|acl| (WINDOWS_ACL.to_owned(), acl)));
+    extended.sort();
+}

@@ -1,0 +1,313 @@
+//! A restored tree equals the original, whatever has happened to it since, and a restore that is refused changes nothing.
+
+#![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
+
+use std::collections::BTreeMap;
+
+use gabion_client::procedures::Control;
+use gabion_client::procedures::restore::{self, Choice, Options, Removals, Restore, Source};
+use gabion_client::{
+    AttributeChange, AttributeFilter, ChangeOptions, Client, Error, ErrorCode, FsPath, Ino, Precondition, QuotaChange,
+    QuotaLimits,
+};
+use gabion_protocol::messages::master::{Allocation, Computed, Edit, EditAction, FileTime, SpecialFile};
+use gabion_tests::cluster::fs_path;
+use gabion_tests::load::connect;
+use gabion_tests::{Cluster, content};
+
+/// All that a restore must bring back, for each path below `top`.
+async fn survey(client: &Client, top: &FsPath) -> BTreeMap<String, String> {
+    let filter = AttributeFilter::computed::<&str>(&[Computed::Ordinary, Computed::Posix, Computed::Settings], []);
+    let (mut all, mut pending) = (BTreeMap::new(), vec![top.clone()]);
+    let mut first_names = BTreeMap::new();
+    while let Some(path) = pending.pop() {
+        let found = client.at(Ino::ROOT).stat(&path, filter.clone()).await.unwrap();
+        let (entry, posix, name) = (&found.entry, found.posix.unwrap(), &path.as_str()[top.as_str().len()..]);
+        if entry.is_directory() {
+            pending.extend(
+                client
+                    .list_all(&path)
+                    .await
+                    .unwrap()
+                    .iter()
+                    .map(|below| path.join(&below.name).unwrap()),
+            );
+        }
+        let first = first_names.entry(entry.ino).or_insert_with(|| name.to_owned());
+        let bytes = entry.is_file().then_some((entry.length, entry.crc));
+        let state = (
+            &entry.kind,
+            bytes,
+            entry.mode,
+            posix.special,
+            posix.modified,
+            first,
+            &found.attributes,
+            &found.settings,
+        );
+        all.insert(name.to_owned(), format!("{state:?}"));
+    }
+    all
+}
+
+async fn edit(client: &Client, path: FsPath, action: EditAction, options: ChangeOptions) -> Result<(), Error> {
+    client
+        .mutate(
+            Edit {
+                base: Ino::ROOT,
+                path,
+                action,
+                options,
+            },
+            None,
+        )
+        .await
+        .map(drop)
+}
+
+/// Tries `count` random changes below `top`. Many of them are refused, because their paths do not fit.
+async fn churn(client: &Client, top: &FsPath, seed: u64, count: u64) {
+    for dice in content::bytes(seed, count * 8).as_chunks::<8>().0 {
+        let choose = |dice: &[u8]| {
+            let names = dice[1..].iter().take(1 + usize::from(dice[0] % 5 / 2));
+            names.fold(top.clone(), |path, die| {
+                path.join(["a", "b", "c", "a b"][usize::from(die % 4)]).unwrap()
+            })
+        };
+        let (path, other, value) = (
+            choose(&dice[..4]),
+            choose(&[dice[4], dice[5], dice[3], dice[2]]),
+            dice[6],
+        );
+        let (client, mut options) = (&client.without_symlinks(), ChangeOptions::default());
+        let time = FileTime::new(value.into(), 77);
+        _ = match dice[7] % 16 {
+            0..=2 => client.create_dir_all(&path).await.map(drop),
+            3..=5 => client
+                .put_if(&path, vec![value; 9], Precondition::Absent)
+                .await
+                .map(drop),
+            6 => client
+                .put_if(&path, vec![value; 5], Precondition::Exists)
+                .await
+                .map(drop),
+            7 => {
+                edit(
+                    client,
+                    path,
+                    EditAction::Symlink {
+                        target: format!("nowhere{value}"),
+                    },
+                    options,
+                )
+                .await
+            }
+            8 => {
+                edit(
+                    client,
+                    path,
+                    EditAction::CreateSpecial {
+                        kind: SpecialFile::Fifo,
+                        mode: 0o640,
+                    },
+                    options,
+                )
+                .await
+            }
+            9 | 10 => match client.stat(&other).await {
+                Ok(file) => edit(client, path, EditAction::HardLink { file: file.ino }, options).await,
+                Err(error) => Err(error),
+            },
+            11 => client
+                .at(Ino::ROOT)
+                .move_over(&other, Ino::ROOT, &path, options)
+                .await
+                .map(drop),
+            12 => client.move_all_to_trash(&path).await.map(drop),
+            13 => {
+                edit(
+                    client,
+                    path,
+                    EditAction::Allocate(Allocation::Extend { length: value.into() }),
+                    options,
+                )
+                .await
+            }
+            _ => {
+                let is_symlink = client.stat(&path).await.is_ok_and(|entry| entry.target().is_some());
+                options.attributes.mode = (!is_symlink).then_some(0o700 | u32::from(value % 64));
+                options.attributes.changes = vec![
+                    AttributeChange::Set {
+                        name: format!("user.{}", value % 2),
+                        value: vec![value],
+                    },
+                    AttributeChange::Owner {
+                        owner: Some(format!("u{}", value % 3)),
+                        group: None,
+                    },
+                    AttributeChange::Times {
+                        modified: time,
+                        accessed: time,
+                    },
+                ];
+                edit(client, path, EditAction::Update, options).await
+            }
+        };
+    }
+}
+
+async fn plan(client: &Client, source: &Source, options: &Options) -> Result<Restore, Error> {
+    restore::plan(client, source, options, &Control::new()).await
+}
+
+async fn run(client: &Client, source: &Source, options: &Options) {
+    let report = plan(client, source, options)
+        .await
+        .unwrap()
+        .apply(&Control::new())
+        .await
+        .unwrap();
+    assert!(report.outcome.is_complete(), "{source:?}: {:?}", report.outcome);
+}
+
+async fn operator(cluster: &Cluster) -> Client {
+    let mut access = cluster.access();
+    access.key_file = cluster.path().join("operator.key");
+    connect(&access).await
+}
+
+fn limit(bytes: u64) -> QuotaChange {
+    QuotaChange::Set(QuotaLimits {
+        bytes: Some(bytes),
+        entries: None,
+    })
+}
+
+#[test]
+fn a_random_tree_comes_back_exactly() {
+    let cluster = Cluster::plan().masters(1).start();
+    let run_all = async {
+        let client = operator(&cluster).await;
+        for seed in 0..12 {
+            let [home, top, copy] = ["", "/top", "/copy"].map(|below| fs_path(&format!("/{seed}{below}")));
+            let limited = top.join("c").unwrap();
+            client.create_dir_all(&limited).await.unwrap();
+            client.set_quota(&limited, limit(1 << 20)).await.unwrap();
+            churn(&client, &top, seed, 80).await;
+            let original = survey(&client, &top).await;
+            client.create_snapshot(&home, "s").await.unwrap();
+            churn(&client, &top, seed + 1000, 40).await;
+
+            let source = Source::Snapshot {
+                path: top.clone(),
+                name: "s".to_owned(),
+            };
+            let exact = Options::default().permissions(Choice::Old);
+            run(&client, &source, &exact.clone().to(copy.clone())).await;
+            assert_eq!(survey(&client, &copy).await, original, "seed {seed}, elsewhere");
+            let exact = exact.delete(true);
+            run(&client, &source, &exact).await;
+            assert_eq!(survey(&client, &top).await, original, "seed {seed}, in place");
+            assert_eq!(
+                plan(&client, &source, &exact).await.unwrap().steps().count(),
+                0,
+                "seed {seed}, again"
+            );
+
+            // Another client removes the tree entry by entry, as a program in a mount does.
+            let remover = connect(&cluster.access()).await;
+            for name in original.keys().rev() {
+                remover.move_to_trash(&fs_path(&format!("{top}{name}"))).await.unwrap();
+            }
+            run(
+                &client,
+                &Source::Removals {
+                    path: top.clone(),
+                    which: Removals::Last,
+                },
+                &Options::default(),
+            )
+            .await;
+            let without_directories = |mut tree: BTreeMap<String, String>| {
+                tree.values_mut()
+                    .filter(|state| state.starts_with("(Directory"))
+                    .for_each(String::clear);
+                tree
+            };
+            assert_eq!(
+                without_directories(survey(&client, &top).await),
+                without_directories(original),
+                "seed {seed}, trash"
+            );
+        }
+    };
+    cluster.runtime().block_on(Box::pin(run_all));
+    cluster.assert_clean();
+}
+
+#[test]
+fn a_restore_changes_nothing_if_it_is_refused_and_skips_what_has_changed_meanwhile() {
+    let cluster = Cluster::borrowed();
+    let run_all = async {
+        let (client, top) = (operator(&cluster).await, fs_path("/d"));
+        let put = async |name: &str, length: usize, precondition| {
+            client
+                .put_if(&top.join(name).unwrap(), vec![1_u8; length], precondition)
+                .await
+                .unwrap();
+        };
+        client.create_dir(&top).await.unwrap();
+        for name in ["a", "b"] {
+            put(name, 600, Precondition::Absent).await;
+        }
+        client.create_snapshot(&top, "s").await.unwrap();
+        for name in ["a", "b"] {
+            put(name, 1, Precondition::Exists).await;
+        }
+        client.set_quota(&top, limit(1199)).await.unwrap();
+        let (source, options) = (
+            Source::Snapshot {
+                path: top.clone(),
+                name: "s".to_owned(),
+            },
+            Options::default(),
+        );
+        let before = survey(&client, &top).await;
+        assert_eq!(
+            plan(&client, &source, &options).await.unwrap_err().code(),
+            ErrorCode::QuotaExceeded
+        );
+        assert_eq!(survey(&client, &top).await, before);
+
+        client.set_quota(&top, limit(1200)).await.unwrap();
+        let planned = plan(&client, &source, &options).await.unwrap();
+        put("b", 2, Precondition::Exists).await;
+        let report = planned.apply(&Control::new()).await.unwrap();
+        assert_eq!(
+            (report.files, report.outcome.into_result().unwrap_err().code()),
+            (1, ErrorCode::Conflict)
+        );
+        assert_eq!(client.stat(&top).await.unwrap().length, 602);
+    };
+    cluster.runtime().block_on(Box::pin(run_all));
+}
+
+#[test]
+fn a_renamed_directory_comes_back_in_one_step() {
+    let cluster = Cluster::borrowed();
+    let gabion = |line: &str| cluster.gabion().args(line.split(' ')).run().ok().text();
+    for line in [
+        "mkdir -p /d/a/b/c",
+        "snapshot create /d@s",
+        "mv /d/a /d/z",
+        "rm /d/z/b/c",
+    ] {
+        gabion(line);
+    }
+    assert_eq!(gabion("snapshot restore --delete -n /d@s"), "move /a\nmake /a/b/c\n");
+    gabion("snapshot restore --delete /d@s");
+    assert_eq!(
+        (cluster.names("/d"), cluster.names("/d/a/b")),
+        (vec!["a".to_owned()], vec!["c".to_owned()])
+    );
+}
