@@ -55,6 +55,13 @@ impl NewMode {
         asked
     }
 
+    /// Returns the request for a file that joins the content of two others. It allows only what both requests allow.
+    #[must_use]
+    pub fn common(self, other: Self) -> Self {
+        let most = (self.mode | self.masked) & (other.mode | other.masked);
+        Self::masked(most, self.masked | other.masked)
+    }
+
     /// Returns the request for a `mode` that the user has named.
     #[must_use]
     pub fn chosen(mode: u32) -> Self {

@@ -152,3 +152,28 @@ fn copied_parts_share_the_chunks_of_their_source_where_they_can() {
     assert!(copied.header("etag").ends_with("-3\""));
     cluster.assert_undamaged();
 }
+
+#[test]
+fn a_copy_is_as_private_as_its_source_however_its_bytes_arrive() {
+    let (cluster, s3) = start(&["--min-part-size", "1"]);
+    for (source, replicas) in [("shared", "3"), ("rewritten", "2")] {
+        let (from, path) = (&format!("data/{source}"), &format!("/s3/data/{source}"));
+        put(&s3, &format!("/{from}"), "secret");
+        cluster.gabion().args(["chmod", "640", path]).run().ok();
+        cluster.gabion().args(["setrep", replicas, path]).run().ok();
+
+        let upload = &begin_upload(&s3, &format!("/{from}.joined"));
+        let first = put_part(&s3, upload, 1, "public");
+        let copied = copy(&s3, from, &format!("{upload}&partNumber=2")).ok();
+        complete(&s3, upload, &[&first, &part(2, &copied.one("ETag"))]).ok();
+        let hashed = copy(&s3, from, &format!("/{from}.hashed"));
+        hashed.header("x-amz-checksum-algorithm", "SHA256").ok();
+        for copy in ["joined", "hashed"] {
+            assert_eq!(
+                cluster.stat(&format!("{path}.{copy}")).unwrap().mode,
+                0o640,
+                "{source}.{copy}"
+            );
+        }
+    }
+}

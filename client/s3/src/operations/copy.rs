@@ -41,6 +41,12 @@ pub(crate) struct Source {
 }
 
 impl Source {
+    /// Returns the mode that a copy asks for. A directory has no bytes to protect.
+    pub(crate) fn mode(&self) -> Option<NewMode> {
+        let mode = NewMode::copy(&Permissions::of(&self.found), NewEntry::File, USUAL_UMASK);
+        self.found.entry.is_file().then_some(mode)
+    }
+
     /// Opens the source that `request` names. Fails if it is missing, the requester may not read it, or a condition on it is false.
     pub(crate) async fn open(request: &Verified) -> S3Result<Self> {
         let source = CopySource::parse(header(&request.headers, "x-amz-copy-source").unwrap_or_default());
@@ -124,6 +130,7 @@ async fn try_copy(source: Source, target: &Object, request: &Verified) -> S3Resu
     let headers = &request.headers;
     check_copied_tags(&source, target, request)?;
     let mut destination = Destination::prepare(target, headers, None).await?;
+    destination.source_mode = source.mode();
     let mut changes = new_attributes(&source.found, headers)?;
     // As in S3, a copy is private unless the request says otherwise.
     changes.extend(object_changes::initial_acl(target, Acl::of_headers(headers)?).await?);
@@ -185,7 +192,7 @@ async fn try_copy(source: Source, target: &Object, request: &Verified) -> S3Resu
             Ok(_) => match destination
                 .move_in(
                     &staged,
-                    NewMode::copy(&Permissions::of(&source.found), NewEntry::File, USUAL_UMASK),
+                    destination.source_mode,
                     [records::stamps_among(&changes), permissions].concat(),
                 )
                 .await

@@ -100,7 +100,7 @@ pub(crate) async fn upload_part(request: &Arc<Verified>) -> S3Result<HttpRespons
     let (object, id) = locate(request).await?;
     let upload = Upload::open(&object, &id).await?;
     let payload = Payload::of_request(request, upload.scheme().map(|scheme| scheme.algorithm))?;
-    let (_, digests) = upload.store_part(number, payload).await?;
+    let (_, digests) = upload.store_part(number, payload, Vec::new()).await?;
     let mut headers = HeaderMap::from_iter([(ETAG, value(format!("\"{}\"", digests.etag))?)]);
     if let Some(checksum) = digests.checksum {
         let name = HeaderName::try_from(checksum.algorithm.header_name()).map_err(S3Error::internal_error)?;

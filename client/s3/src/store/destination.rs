@@ -40,6 +40,8 @@ pub(crate) struct Destination<'a> {
     pub(crate) precondition: Option<Precondition>,
     /// What protects the object from that step on.
     pub(crate) lock: Lock,
+    /// What the source of a copy allows, however its bytes arrive.
+    pub(crate) source_mode: Option<NewMode>,
     parent: FsPath,
     /// Whether `parent` existed when the request began, or shortly before.
     has_parent: bool,
@@ -68,6 +70,7 @@ impl<'a> Destination<'a> {
             object,
             precondition,
             lock,
+            source_mode: None,
             parent,
             has_parent,
         })
@@ -83,7 +86,7 @@ impl<'a> Destination<'a> {
         if self.object.is_directory() {
             return self.write_marker(payload, changes).await;
         }
-        if payload.has_at_most(SHORT_BYTES_MAX).await? {
+        if self.source_mode.is_none() && payload.has_at_most(SHORT_BYTES_MAX).await? {
             return self.write_short(&payload.into_bytes().await?, changes).await;
         }
         let tags = attributes::tags_among(&changes);
@@ -98,9 +101,7 @@ impl<'a> Destination<'a> {
         let (paths, stamps) = ((&staged, &self.object.path), records::stamps_among(&changes));
         let stored = payload.store(&bucket.client, paths, options, store::change(None, changes));
         let (_, digests) = Box::pin(stored).await?;
-        let mut file = self
-            .move_in(&staged, NewMode::create(NewEntry::File, USUAL_UMASK), stamps)
-            .await?;
+        let mut file = self.move_in(&staged, self.source_mode, stamps).await?;
         file.attributes.extended.extend(tags);
         Ok((file, digests))
     }
@@ -119,16 +120,17 @@ impl<'a> Destination<'a> {
         Ok((file, digests.clone()))
     }
 
-    /// Makes the file `staged` the object, and applies `changes` in the same step. It inherits permissions as a new file with
-    /// `mode` does. The file is deleted if that fails.
+    /// Makes the file `staged` the object, and applies `changes` in the same step. It inherits permissions as a new file
+    /// does, within the `mode` of its source. The file is deleted if that fails.
     /// Call [`Self::clear`] before the file is staged, because a rename would replace a symlink.
     pub(crate) async fn move_in(
         &self,
         staged: &FsPath,
-        mode: NewMode,
+        mode: Option<NewMode>,
         mut changes: Vec<AttributeChange>,
     ) -> S3Result<Metadata> {
         let bucket = &self.object.bucket;
+        let mode = mode.unwrap_or(NewMode::create(NewEntry::File, USUAL_UMASK));
         changes.push(AttributeChange::Inherit { mode: mode.encode() });
         let (names, change) = (bucket.names(), self.change(changes));
         let rename = || async {

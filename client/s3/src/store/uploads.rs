@@ -17,7 +17,7 @@ use gabion_client::{
     Ino, Metadata, Precondition, SourceRange,
 };
 use gabion_protocol::messages::master::EditAction;
-use gabion_protocol::permissions::{NewEntry, NewMode, USUAL_UMASK};
+use gabion_protocol::permissions::{NewEntry, NewMode};
 use gabion_protocol::process::wall_ms;
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 
@@ -35,6 +35,8 @@ use crate::store::{self, ATTEMPTS_MAX, Bucket, Object, STAGED_PREFIX, Store};
 const REPLICAS: &str = "s3.upload.replicas";
 /// The inode of the bucket's directory, in decimal. A later bucket of the same name must not get at the upload.
 const BUCKET: &str = "s3.upload.bucket";
+/// The encoded mode that the source of a copied part allows, in decimal. This is an attribute of the part.
+const SOURCE_MODE: &str = "s3.upload.source-mode";
 const CHECKSUM_ALGORITHM: &str = "s3.upload.checksum-algorithm";
 const CHECKSUM_TYPE: &str = "s3.upload.checksum-type";
 
@@ -117,9 +119,14 @@ impl<'a> Upload<'a> {
         store::child(&self.path, &part_name(check_part_number(number)?))
     }
 
-    /// Stores a part, in place of an earlier one with its `number`. Fails as [`Payload::store`], or if the upload has
-    /// ended meanwhile.
-    pub(crate) async fn store_part(&self, number: i32, mut payload: Payload) -> S3Result<(Metadata, Digests)> {
+    /// Stores a part with the attributes `changes`, in place of an earlier one with its `number`. Fails as [`Payload::store`], or if
+    /// the upload has ended meanwhile.
+    pub(crate) async fn store_part(
+        &self,
+        number: i32,
+        mut payload: Payload,
+        changes: Vec<AttributeChange>,
+    ) -> S3Result<(Metadata, Digests)> {
         let path = self.part_path(number)?;
         self.apply_quota(&mut payload).await?;
         let options = CreateOptions {
@@ -129,7 +136,7 @@ impl<'a> Upload<'a> {
         let salvaged_as = salvaged_part_path(self.object, &self.directory.entry.name, number);
         let paths = (&path, salvaged_as.as_ref().unwrap_or(&path));
         match payload
-            .store(&self.bucket.client, paths, options, store::change(None, Vec::new()))
+            .store(&self.bucket.client, paths, options, store::change(None, changes))
             .await
         {
             Err(error) if *error.code() == S3ErrorCode::NoSuchKey => Err(no_such_upload(self.bucket).await),
@@ -148,6 +155,11 @@ impl<'a> Upload<'a> {
     ) -> S3Result<(Metadata, Digests)> {
         let (path, algorithm) = (self.part_path(number)?, self.scheme().map(|scheme| scheme.algorithm));
         let bytes = || Payload::of_object(source.reader.clone(), range.clone(), algorithm, threads);
+        let mode = Vec::from_iter(
+            source
+                .mode()
+                .map(|mode| attributes::set(SOURCE_MODE, mode.encode().to_string())),
+        );
         if self.replicas() == Some(source.found.entry.replicas) {
             let (offset, length) = (range.start, range.end - range.start);
             let mut payload = bytes()?;
@@ -160,7 +172,10 @@ impl<'a> Upload<'a> {
                 length,
                 crc,
             };
-            let change = store::copy_change(&source.found, attributes::for_digests(&digests, length, crc));
+            let change = store::copy_change(
+                &source.found,
+                [attributes::for_digests(&digests, length, crc), mode.clone()].concat(),
+            );
             match store::optional(self.bucket.names().copy_range(shared, &path, change).await) {
                 Ok(Some(part)) => return self.acknowledge((part, digests)).await,
                 Err(error) if !matches!(error.code(), ErrorCode::InvalidArgument | ErrorCode::Conflict) => {
@@ -170,7 +185,7 @@ impl<'a> Upload<'a> {
                 Ok(None) | Err(_) => {}
             }
         }
-        self.store_part(number, bytes()?).await
+        self.store_part(number, bytes()?, mode).await
     }
 
     /// Returns a `part` that has been stored, unless the upload has ended. A new entry does not change the revision of a directory, so
@@ -267,28 +282,28 @@ impl<'a> Upload<'a> {
         // their versions afterwards, those files hold the bytes for which the object's digests were computed.
         let client = &self.bucket.client;
         let attempt = store::random_hex::<8>().map_err(from_cluster)?;
-        let (mut groups, mut mode) = (Vec::new(), None);
+        let mut groups = Vec::new();
         for group in parts.chunks(GROUP_PARTS) {
             let sources: S3Result<Vec<_>> = group.iter().map(|(number, _)| self.part_path(*number)).collect();
             let path = store::child(&self.path, &format!("group-{attempt}-{}", groups.len()))?;
-            let group = client
+            client
                 .compose(&sources?, &path, store::change(None, Vec::new()))
                 .await
                 .map_err(failed)?;
-            // The first part has the mode of the object that it was copied from, if any.
-            mode.get_or_insert(group.entry.mode & 0o777);
             groups.push(path);
         }
-        let versions: BTreeMap<_, _> = self
+        let stored: BTreeMap<_, _> = self
             .parts(0)
-            .map_ok(|(number, part)| (number, part.version()))
+            .map_ok(|(number, part)| (number, (part.version(), mode_of_part(&part))))
             .try_collect()
             .await?;
-        if parts
-            .iter()
-            .any(|(number, version)| versions.get(number) != Some(version))
-        {
-            return Err(changed());
+        let mut mode: Option<NewMode> = None;
+        for (number, version) in parts {
+            let (_, allowed) = stored
+                .get(number)
+                .filter(|(found, _)| found == version)
+                .ok_or_else(changed)?;
+            mode = Some(mode.unwrap_or(*allowed).common(*allowed));
         }
         let staged = match groups.as_slice() {
             [only] => only.clone(),
@@ -298,11 +313,6 @@ impl<'a> Upload<'a> {
                 joined.map(|_| path).map_err(failed)?
             }
         };
-        // A part that was uploaded has the usual mode, and gives the object the permissions of any other new file.
-        let usual = NewMode::create(NewEntry::File, USUAL_UMASK);
-        let mode = mode
-            .filter(|mode| *mode != usual.mode)
-            .map_or(usual, |mode| NewMode::masked(mode, 0));
         to.move_in(&staged, mode, changes).await
     }
 
@@ -310,6 +320,12 @@ impl<'a> Upload<'a> {
     pub(crate) async fn remove(&self) -> S3Result {
         self.bucket.delete_tree(&self.path).await
     }
+}
+
+/// Returns the most that an object may allow if it contains `part`. A part that was uploaded has the usual mode.
+fn mode_of_part(part: &Metadata) -> NewMode {
+    let copied = attributes::text(part, SOURCE_MODE).and_then(|text| text.parse().ok());
+    NewMode::decode(copied.unwrap_or(part.entry.mode & 0o777), NewEntry::File)
 }
 
 /// Whether `upload` was begun in the bucket whose directory is `bucket`. Earlier releases and the `object_store` adapter do not store
