@@ -88,9 +88,10 @@ fn a_change_of_content_clears_a_setuid_bit_that_the_mount_has_not_seen() {
     let mount = Mount::start(&cluster, &["--allow-other", "--cache", "1h"]);
     let mut program = mount.program();
     program.run("Path('source').write_bytes(b'abc'); source = open('source', O_RDONLY)");
-    program.run("f = open('f', O_CREAT | O_WRONLY); seteuid(1234)");
+    program.run("f = open('f', O_CREAT | O_WRONLY); log = open('f', O_WRONLY | O_APPEND); seteuid(1234)");
     for change in [
         "write(f, b'x')",
+        "write(log, b'x')",
         "ftruncate(f, 2)",
         "posix_fallocate(f, 0, 9)",
         "copy_file_range(source, f, 3, 0, 0)",

@@ -88,7 +88,8 @@ impl Filesystem {
     pub(crate) async fn edit(&self, handle: &Handle, edit: Edit, mut options: EditOptions) -> Result<()> {
         let users = [handle.user, options.writer.unwrap_or(handle.user)];
         let author = self.context.locks.admit_to_file(users, handle.file.node.ino()).await?;
-        if options.drops_privileges {
+        // The masters clear the bits with every append, so the kernel must not keep them.
+        if options.drops_privileges || matches!(edit, Edit::Append(_)) {
             self.drop_privileges(&handle.file, author).await?;
         }
         options.is_durable = options.is_durable || !self.may_buffer(handle, &edit).await;

@@ -22,7 +22,7 @@ use crate::access::inodes;
 use crate::chunks;
 use crate::history::lookup;
 use crate::migrate::levels::Added;
-use crate::namespace::{arrival, names, totals};
+use crate::namespace::{arrival, names, permissions, totals};
 use crate::store::key::{self, Body, ChunkKey, Content, Extent, ExtentKey, InodeKey, Key as _, Phase};
 use crate::store::reply::{Outcome, Refusal};
 use crate::store::restored;
@@ -112,6 +112,9 @@ fn splice(
         content.degraded += degraded;
     })?;
     note_small(tx, file, seals)?;
+    if matches!(at, SpliceAt::End) {
+        permissions::drop_privileges(tx, file)?;
+    }
     Ok(Outcome::Spliced { offset: start, length })
 }
 
@@ -173,6 +176,7 @@ fn append_shared(
     if continued.is_none() {
         note_small(tx, file, std::slice::from_ref(seal))?;
     }
+    permissions::drop_privileges(tx, file)?;
     Ok(Outcome::Spliced { offset: start, length })
 }
 

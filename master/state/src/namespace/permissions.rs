@@ -158,12 +158,18 @@ pub(crate) fn before_owner_change(tx: &mut Tx<'_>, ino: Ino, changes: &[Attribut
     let sets_owner = changes
         .iter()
         .any(|change| matches!(change, AttributeChange::Owner { .. }));
-    if sets_owner && tx.command.applies_permissions() && tx.is_upgraded() {
-        let (mut inode, mode) = (tx.require(&InodeKey(ino))?, mode_without_privileges(tx, ino)?);
-        if inode.file().is_some() && inode.mode != mode {
-            inode.mode = mode;
-            tx.put_changed(ino, &mut inode);
-        }
+    match sets_owner && tx.command.applies_permissions() {
+        true => drop_privileges(tx, ino),
+        false => Ok(()),
+    }
+}
+
+/// Clears the setuid and setgid bits if `ino` is a file. They must not pass to another owner or to other content.
+pub(crate) fn drop_privileges(tx: &mut Tx<'_>, ino: Ino) -> Result<(), RowsError> {
+    let (mut inode, mode) = (tx.require(&InodeKey(ino))?, mode_without_privileges(tx, ino)?);
+    if tx.is_upgraded() && inode.file().is_some() && inode.mode != mode {
+        inode.mode = mode;
+        tx.put_changed(ino, &mut inode);
     }
     Ok(())
 }
