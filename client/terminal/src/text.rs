@@ -39,10 +39,13 @@ pub fn mode(bits: u32) -> String {
     (0..9)
         .rev()
         .map(|bit| {
-            if bits & (1 << bit) == 0 {
-                '-'
-            } else {
-                ['x', 'w', 'r'][bit % 3]
+            // Setuid, setgid and the sticky bit each share a place with the right to execute.
+            let is_special = bit % 3 == 0 && bits & (0o1000 << (bit / 3)) != 0;
+            match (is_special, bits & (1 << bit) != 0) {
+                (true, true) => ['t', 's', 's'][bit / 3],
+                (true, false) => ['T', 'S', 'S'][bit / 3],
+                (false, true) => ['x', 'w', 'r'][bit % 3],
+                (false, false) => '-',
             }
         })
         .collect()
@@ -94,6 +97,7 @@ mod tests {
         assert_eq!(server_name("chunkserver 3"), "chunkserver 3");
         assert_eq!(mode(0o644), "rw-r--r--");
         assert_eq!(mode(0o755), "rwxr-xr-x");
+        assert_eq!(mode(0o7745), "rwsr-Sr-t");
     }
 
     #[test]
