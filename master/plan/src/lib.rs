@@ -22,6 +22,7 @@
 //! | [`room`] | how much space has to be freed so that new chunks fit |
 //! | [`search`] | finds the chunks that need repair, in bounded steps |
 //! | [`slow_disks`] | which disks are much slower than others of their kind, and when they are avoided |
+//! | [`trash`] | which entries the trash gives up, so that it never fills the cluster |
 //! | [`verified_replicas`] | for which replicas of a chunkserver others may be dropped |
 
 pub mod balance;
@@ -44,4 +45,5 @@ pub mod replacements;
 pub mod room;
 pub mod search;
 pub mod slow_disks;
+pub mod trash;
 pub mod verified_replicas;

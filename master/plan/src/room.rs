@@ -23,14 +23,19 @@ pub struct ServerSpace {
     pub bytes_total: u64,
 }
 
+impl ServerSpace {
+    pub(crate) fn takes_chunks(&self) -> bool {
+        self.candidate.is_serving() && self.candidate.disks_ok > 0
+    }
+}
+
 /// Returns how many bytes should be freed on the servers that take new chunks of `chunk_bytes` with `replicas`
 /// replicas; 0 if there is enough space. If there is not, the result is enough to have twice the least free space: much
 /// is written until it is free.
 #[must_use]
 pub fn shortage(servers: &[ServerSpace], chunk_bytes: u64, replicas: u8) -> u64 {
-    let takes_chunks = |server: &&ServerSpace| server.candidate.is_serving() && server.candidate.disks_ok > 0;
     let (mut have_room, mut lacking) = (0, 0u64);
-    for server in servers.iter().filter(takes_chunks) {
+    for server in servers.iter().filter(|server| server.takes_chunks()) {
         let wanted = (server.bytes_total / FREE_PART).min(FREE_BYTES_MAX);
         let wanted = wanted.max(chunk_bytes.saturating_mul(FREE_CHUNKS));
         // On a disk that is smaller than that, half is for what it holds.

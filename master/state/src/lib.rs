@@ -67,7 +67,7 @@ pub use features::{
 pub use files::uploads::OPEN_CHUNKS_MAX;
 pub use files::{compaction, tree_copies};
 pub use history::prune;
-pub use namespace::{audit, unlinked};
+pub use namespace::{audit, trash_space, unlinked};
 pub use read::space;
 pub use store::client_command::{ClientCommand, ClientRequest, Sender};
 pub use store::deadlines::TICK_ROWS_MAX;

@@ -334,6 +334,10 @@ checks! {
         "A client machine has broken, lossy or slow paths to servers, and no finding about a server explains them.",
         "Only that machine is affected. It avoids the servers that it cannot reach.",
         "Check the network and firewall of that machine. The details name the servers.";
+    TRASH_GIVEN_UP: Note, exit 0, grace 0,
+        "Space was lacking, so the masters have deleted entries of the trash that would not have expired yet.",
+        "Those files cannot be restored. The directories that rewrite the most data lose their entries first.",
+        "Run `gabion trash list` to see which directories are affected. To keep everything, add disks or chunkservers.";
     SWITCHED_OFF: Note, exit 0, grace 0,
         "Rebalancing is stopped, a chunkserver is in maintenance, a chunkserver or disk is draining or drained, or a \
          replaced chunkserver has not been removed yet.",

@@ -76,6 +76,8 @@ pub struct MasterFacts {
     pub slow_disks: Subjects,
     /// The tables of the whole cluster that are nearly full.
     pub full_tables: Subjects,
+    /// The number of entries that the trash has given up for lack of space, and their bytes.
+    pub trash_given_up: (u64, u64),
 }
 
 impl MasterFacts {
@@ -146,6 +148,14 @@ impl MasterFacts {
         let problems = self.erasure_problems.len() as u64;
         let summary = format!("erasure coding has {}", count(problems, "problem"));
         add(&ENCODING_STUCK, problems, &summary, self.erasure_problems, detail);
+
+        let (entries, bytes) = self.trash_given_up;
+        let summary = format!(
+            "the trash has given up {} ({}) for lack of space",
+            count(entries, "entry"),
+            size(bytes)
+        );
+        add(&TRASH_GIVEN_UP, entries, &summary, Vec::new(), "trash list");
 
         if self.misplaced_bytes > 0 {
             let summary = size(self.misplaced_bytes) + " of replicas cannot move to their storage class";

@@ -199,6 +199,7 @@ fn each_fault_has_its_finding_and_no_other() {
         orphaned_keys: vec!["a".to_owned()],
         overdue_schedules: 1,
         misplaced_bytes: 1,
+        trash_given_up: (1, 1),
         late_mirrors: vec![("a".to_owned(), "b".to_owned())],
         failing_mirrors: vec![("a".to_owned(), "b".to_owned())],
         split_mirrors: vec![("a".to_owned(), "b".to_owned())],

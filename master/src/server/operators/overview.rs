@@ -287,6 +287,10 @@ impl Master {
             facts.slow_disks = self.slow_disks().await?;
             self.add_mirror_facts(&mut facts).await?;
             facts.full_tables = self.read_stale(|view| room::nearly_full(view)).await?;
+            for loss in self.read_stale(|view| gabion_state::trash_space::losses(view)).await? {
+                let (entries, bytes) = facts.trash_given_up;
+                facts.trash_given_up = (entries + loss.entries, bytes.saturating_add(loss.bytes));
+            }
             facts.misplaced_bytes = self.memory.classes.lock().stuck_bytes();
             facts.chunks_in_one_rack = counts.in_one_rack;
             let overdue = self.read_stale(|view| gabion_state::schedules::overdue(view, wall_ms()));

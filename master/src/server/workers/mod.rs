@@ -77,7 +77,7 @@ fn of_leader(master: &Arc<Master>, term: u64) -> Vec<BoxFuture<'static, ()>> {
         run(master, classes::worker::ClassMover::new(master, term)),
         run(master, compaction::Compactor::new(master, term)),
         run(master, encoder::Encoder::new(master, term)),
-        run(master, reclaim::Reclaimer { term }),
+        run(master, reclaim::Reclaimer::new(term)),
         run(master, snapshots::Scheduler),
         run(master, snapshots::Pruner::default()),
         run(master, versions::VersionExpirer::default()),

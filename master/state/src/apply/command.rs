@@ -258,6 +258,11 @@ pub enum Command {
         /// The leader's wall clock, in milliseconds since 1970.
         wall_ms: i64,
     },
+    /// Deletes entries of the trash before their time, because space is lacking. Those that have left it are skipped. Answer: `Done`.
+    GiveUpTrash {
+        /// The entries, at most [`gabion_protocol::limits::BATCH_ROWS_MAX`].
+        entries: Vec<gabion_protocol::messages::master::TrashId>,
+    },
 }
 
 /// The command that initialises a cluster.
@@ -381,7 +386,7 @@ impl Command {
                 "cannot keep the deleted file (inode {file}) available to clients \
                 that have it open"
             ),
-            Self::ReclaimEarly { .. } => "cannot reclaim space early".to_owned(),
+            Self::ReclaimEarly { .. } | Self::GiveUpTrash { .. } => "cannot reclaim space early".to_owned(),
             Self::ChangeSetting { update, .. } | Self::LimitRetention { update, .. } => {
                 format!("cannot change {}", update.key)
             }

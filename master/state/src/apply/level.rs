@@ -23,7 +23,7 @@ impl Command {
     pub fn needs_upgrade(&self) -> bool {
         let has_new_field = matches!(self, Self::Client { fields, .. } if fields.level() == Some(LEVEL_KNOWN));
         has_new_field
-            || matches!(self, Self::ExpireVersions { .. })
+            || matches!(self, Self::ExpireVersions { .. } | Self::GiveUpTrash { .. })
             || self
                 .client_request()
                 .is_some_and(|request| rules(&request.op).needs_upgrade)

@@ -31,7 +31,7 @@ use crate::files::{
 };
 use crate::history::{self, prune};
 use crate::migrate::levels::{Added, LEVEL_FIRST};
-use crate::namespace::{link_credits, quotas, snapshots, totals, trash, unlinked};
+use crate::namespace::{link_credits, quotas, snapshots, totals, trash, trash_space, unlinked};
 use crate::store::assertions;
 use crate::store::client_command::{ClientCommand, ClientRequest, Sender};
 use crate::store::invocation::{Client, CurrentEdit, Invocation, Purpose};
@@ -121,6 +121,7 @@ pub fn apply(batch: &mut Batch<'_>, at: LogAt, command: &Command) -> Result<Repl
         Command::MarkHash => Ok(Outcome::Marked { index: at.index }),
         Command::SetLevel { level } => level::set(tx, *level),
         Command::BeginTrash { keep_ms } => Ok(trash::begin(tx, *keep_ms)?),
+        Command::GiveUpTrash { entries } => trash_space::give_up(tx, entries),
         Command::AddReplicas { plans } => repair::add(tx, plans),
         Command::ReplicasCreated { server, made } => repair::made(tx, *server, made),
         Command::ReplicasAbandoned { replicas } => repair::give_up(tx, replicas),
@@ -215,7 +216,7 @@ fn once(
 fn describe<'a>(
     world: ApplyContext,
     sender: Option<&'a Sender>,
-    fields: &CommandFields,
+    fields: &'a CommandFields,
     request: &ClientRequest,
 ) -> Invocation<'a> {
     let is_copy = matches!(request.op, ClientCommand::Mirror(_) | ClientCommand::Salvage(_));
@@ -226,6 +227,8 @@ fn describe<'a>(
         umask: fields.umask,
         applies_permissions: world.level >= Added::Permissions.level() && !fields.verbatim && !is_copy,
         claims_files: fields.claims,
+        actors: &fields.actors,
+        bypasses_trash: fields.bypasses_trash,
     };
     Invocation {
         client: Some(client),

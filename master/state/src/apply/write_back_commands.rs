@@ -90,6 +90,7 @@ fn step(
         WriteBack::Store { first, ref mutations } => {
             let known = state.stored.checked_sub(first).ok_or(Refusal::OutOfOrder)?;
             let new = usize::try_from(known).ok().and_then(|known| mutations.get(known..));
+            tx.command.edit.position = mutations.len() - new.map_or(0, <[_]>::len);
             store(tx, (session, holder), state, new.unwrap_or_default(), wall_ms)?;
             Outcome::Done
         }
@@ -127,6 +128,8 @@ fn store(
         // Another client may have removed a delegated tree while the queue was stalled. The changes in it are void.
         if matches!(unlinked::top_of(tx.rows(), mutation.edit.base)?, Top::Root) {
             mutations::apply_all(tx, session, [(mutation, new)].into_iter(), wall_ms)?;
+        } else {
+            tx.command.edit.position += 1;
         }
     }
     Ok(())

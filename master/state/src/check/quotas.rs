@@ -54,11 +54,17 @@ impl Loaded {
                 *sum = sum.saturating_add(bytes);
                 let expected = self.inodes.get(&ino).map(|inode| {
                     let climbs = inode.names().map(|name| std::iter::successors(Some(name.ino), parent));
-                    let names = climbs.flat_map(|climb| climb.take(DEPTH_MAX + 1)).filter(|at| *at == quota);
-                    Weight::of_file(inode).bytes.saturating_mul(names.skip(1).count() as u64)
+                    let names = climbs
+                        .flat_map(|climb| climb.take(DEPTH_MAX + 1))
+                        .filter(|at| *at == quota);
+                    Weight::of_file(inode)
+                        .bytes
+                        .saturating_mul(names.skip(1).count() as u64)
                 });
                 if expected.is_none() || is_settled && (expected != Some(bytes) || !self.has(&QuotaKey(quota))) {
-                    report.find(format!("file {ino} has a wrong credit of {bytes} bytes in directory {quota}"));
+                    report.find(format!(
+                        "file {ino} has a wrong credit of {bytes} bytes in directory {quota}"
+                    ));
                 }
             }
         }
@@ -66,7 +72,9 @@ impl Loaded {
             let stage = Recount::RELEASE;
             let is_stuck = credit.withheld > 0 && !self.has(&RecountKey { stage, directory });
             if sums.remove(&directory) != Some(credit.bytes) || is_stuck {
-                report.find(format!("directory {directory} has a wrong credit for hard links: {credit:?}"));
+                report.find(format!(
+                    "directory {directory} has a wrong credit for hard links: {credit:?}"
+                ));
             }
         }
         for directory in sums.keys() {

@@ -66,6 +66,7 @@ pub(crate) fn apply_all<'a>(
             set_times(tx, entry.ino, times)?;
         }
         last = Some((edit, applied));
+        tx.command.edit.position += 1;
     }
     Ok(last)
 }

@@ -46,7 +46,7 @@ pub(crate) fn share(
     }
     let (pieces, length) = pieces(tx, &source, range.source_offset, asked)?;
     let (start, end) = (range.offset, uploads::end_in_file(range.offset, length)?);
-    tx.hooks().before_write(tx, file, &[(start, end)])?;
+    crate::namespace::trash_rule::before_write(tx, file, &[(start, end)])?;
     // The references come first, because the range that is cleared may hold the only other ones.
     for (_, extent) in &pieces {
         chunks::add_reference(tx, extent.chunk)?;

@@ -9,7 +9,7 @@ use crate::access::{inodes, protection};
 use crate::cluster::retention_limit;
 use crate::features::versions::{archive, large_moves, large_restores, retention, rules, succession};
 use crate::history::slot::{self, Found, Slot};
-use crate::namespace::{names, trash};
+use crate::namespace::{names, trash, trash_guards};
 use crate::read::metadata;
 use crate::store::invocation::Purpose;
 use crate::store::key::Deadline;
@@ -50,7 +50,7 @@ pub(crate) fn run(tx: &mut Tx<'_>, path: &FsPath, action: VersionAction) -> Resu
                 Some(slot) => delete(tx, &slot, &found, bypass_governance)?,
                 None => {
                     trash::require_to_bypass(tx, path, found.ino)?;
-                    names::discard(tx, found.ino, path, AuditAction::Remove)?;
+                    names::destroy(tx, found.ino, path, AuditAction::Remove)?;
                 }
             }
             Ok(deleted)
@@ -80,7 +80,7 @@ fn add_marker(tx: &mut Tx<'_>, slot: &Slot, uses_trash: bool) -> Result<(), Appl
         && let Some(null) = slot::find(tx.rows(), path, Some(VersionId::Null))?
         && null.version.is_old
     {
-        protection::require(tx, path)?;
+        trash_guards::require_to_destroy(tx, path)?;
         archive::destroy(tx, slot, &null)?;
     }
     let Some(current) = slot::current(tx.rows(), path)? else {
@@ -91,7 +91,7 @@ fn add_marker(tx: &mut Tx<'_>, slot: &Slot, uses_trash: bool) -> Result<(), Appl
         trash::require_to_bypass(tx, path, current.ino)?;
     }
     if !uses_trash || rules::govern_removal(tx, path, current.ino)? {
-        return names::discard(tx, current.ino, path, AuditAction::Remove).map(drop);
+        return names::destroy(tx, current.ino, path, AuditAction::Remove).map(drop);
     }
     let wall_ms = tx.client_clocks().wall_ms;
     trash::put(tx, path, false, wall_ms)?;
@@ -101,6 +101,7 @@ fn add_marker(tx: &mut Tx<'_>, slot: &Slot, uses_trash: bool) -> Result<(), Appl
 
 fn delete(tx: &mut Tx<'_>, slot: &Slot, found: &Found, bypass_governance: bool) -> Result<(), ApplyError> {
     inodes::require(tx.rows(), slot.root, protection::right_to_destroy(tx))?;
+    trash_guards::refuse_after_move(tx)?;
     retention::check_unlocked(tx, slot, &found.version, bypass_governance)?;
     archive::destroy(tx, slot, found)?;
     match slot::find(tx.rows(), &slot.path, None)? {

@@ -22,7 +22,7 @@ use crate::access::inodes;
 use crate::chunks;
 use crate::history::lookup;
 use crate::migrate::levels::Added;
-use crate::namespace::{arrival, names, permissions, totals};
+use crate::namespace::{arrival, names, permissions, totals, trash_rule};
 use crate::store::key::{self, Body, ChunkKey, Content, Extent, ExtentKey, InodeKey, Key as _, Phase};
 use crate::store::reply::{Outcome, Refusal};
 use crate::store::restored;
@@ -95,7 +95,7 @@ fn splice(
         SpliceAt::Offset(offset) => offset,
     };
     let end = uploads::end_in_file(start, new.len())?;
-    tx.hooks().before_write(tx, file, &[(start, end.min(content.length))])?;
+    trash_rule::before_write(tx, file, &[(start, end.min(content.length))])?;
     let cleared = clear(tx, file, start, end.min(content.length))?;
     let mut degraded = 0;
     for seal in seals {
@@ -139,7 +139,7 @@ fn append_shared(
     }
     let start = content.length;
     uploads::end_in_file(start, length)?;
-    tx.hooks().before_write(tx, file, &[])?;
+    trash_rule::before_write(tx, file, &[])?;
     let held = tx.get(&ChunkKey(chunk))?.ok_or(Refusal::ChunkNotOpen { chunk })?;
     if (held.phase, held.owner) != (Phase::Sealed, file) {
         inodes::require_own_pool(tx, shared.stock, chunk)?;
@@ -238,7 +238,7 @@ fn truncate(tx: &mut Tx<'_>, file: Ino, asked: u64, wall_ms: i64) -> Result<Outc
     }
     let content = names::reachable(tx, file)?;
     // A file that one command can copy is also cut in one, because each further step would leave another version.
-    let is_copied = tx.hooks().before_write(tx, file, &[(asked, u64::MAX)])?;
+    let is_copied = trash_rule::before_write(tx, file, &[(asked, u64::MAX)])?;
     let limit = if is_copied { VERSION_EXTENTS_MAX } else { BATCH_ROWS_MAX };
     let length = match asked < content.length && !is_copied {
         true => shortened(tx.rows(), file, asked, content.length)?,

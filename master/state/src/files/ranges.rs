@@ -12,7 +12,7 @@ use gabion_protocol::messages::master::{ChangedRange, RangeChanges, SealedChunk}
 use super::uploads::{self, Owner};
 use super::{changes, holes, write_leases};
 use crate::chunks;
-use crate::namespace::names;
+use crate::namespace::{names, trash_rule};
 use crate::store::hooks::WHOLE_FILE;
 use crate::store::key::{Content, Extent, ExtentKey};
 use crate::store::reply::{Outcome, Refusal};
@@ -31,10 +31,8 @@ pub(crate) fn write(
     let length = length_after(write, old.length)?;
     let written_bytes: u64 = write.ranges.iter().map(|range| range.length).sum();
     match write.length == Some(written_bytes) {
-        true => tx.hooks().before_write(tx, file, &[WHOLE_FILE])?,
-        false => tx
-            .hooks()
-            .before_write(tx, file, &replaced_ranges(write, old.length, length))?,
+        true => trash_rule::before_write(tx, file, &[WHOLE_FILE])?,
+        false => trash_rule::before_write(tx, file, &replaced_ranges(write, old.length, length))?,
     };
     let effect = replace_extents(tx, session, (file, &old), write, length)?;
     changes::update(

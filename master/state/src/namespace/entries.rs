@@ -119,6 +119,9 @@ pub(crate) fn attach(tx: &mut Tx<'_>, parent: Ino, name: &str, ino: Ino, mut ino
         since,
     });
     inode.placed = arrival::now(tx);
+    if inode.changed_ms.is_none() {
+        inode.born = inode.born.or(inode.placed);
+    }
     let dentry = Dentry {
         ino,
         directory: inode.is_directory(),
@@ -212,6 +215,7 @@ pub(crate) fn duplicate(tx: &mut Tx<'_>, ino: Ino, inode: &Inode, path: &FsPath)
     let (number, since) = (tx.next_ino()?, tx.moment());
     let mut copy = Inode {
         changed_ms: inode.changed_ms,
+        born: inode.born,
         posix: PosixFields {
             other_names: Vec::new(),
             was_linked: false,

@@ -4,7 +4,7 @@ use gabion_protocol::messages::master::AuditAction;
 use gabion_protocol::path::FsPath;
 
 use super::symlinks::{self, FinalSymlink};
-use super::{audit, names};
+use super::{audit, names, trash_guards};
 use crate::access::paths::Need;
 use crate::access::protection;
 use crate::store::key::InodeKey;
@@ -31,6 +31,7 @@ pub(crate) fn run(tx: &mut Tx<'_>, path: &FsPath, other: &FsPath) -> Result<Outc
         if tx.require(&InodeKey(ino))?.is_directory() {
             protection::require_to_move(tx, from, ino)?;
         }
+        trash_guards::note_move(tx, from, to)?;
         let (inode, weight) = names::unlink(tx, from, ino)?;
         tx.put(&InodeKey(ino), &inode);
         moves.push((ino, weight, from, to));

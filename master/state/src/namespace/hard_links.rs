@@ -5,12 +5,12 @@
 
 use gabion_protocol::access::Right;
 use gabion_protocol::ids::Ino;
-use gabion_protocol::limits::{COPY_EXTENTS_MAX, HARD_LINKS_MAX};
+use gabion_protocol::limits::HARD_LINKS_MAX;
 use gabion_protocol::path::FsPath;
 
 use super::{names, targets, unlinked};
 use crate::access::inodes;
-use crate::store::key::{Inode, InodeKey};
+use crate::store::key::InodeKey;
 use crate::store::reply::{Outcome, Refusal};
 use crate::store::tx::{ApplyError, Tx};
 
@@ -31,20 +31,4 @@ pub(crate) fn create(tx: &mut Tx<'_>, file: Ino, path: &FsPath, wall_ms: i64) ->
     }
     names::link(tx, directory, path.name().unwrap_or_default(), file, inode)?;
     names::answer(tx, &path, file)
-}
-
-/// Returns whether a name of `inode` can go to the trash. That fails only if it needs a copy that is too large for one command.
-pub(crate) fn fits_trash(inode: &Inode) -> bool {
-    !inode.has_several_names() || inode.file().is_none_or(|file| file.extents <= COPY_EXTENTS_MAX as u64)
-}
-
-/// Removes the name `path` of the file `ino`, which does not fit the trash. This is refused unless another name keeps the content
-/// safe, which a name in a removed directory does not.
-pub(crate) fn remove_past_trash(tx: &mut Tx<'_>, ino: Ino, path: &FsPath) -> Result<Outcome, ApplyError> {
-    let removed = names::remove(tx, path, false)?;
-    if !names::hangs_under_root(tx.rows(), &tx.require(&InodeKey(ino))?)? {
-        let limit = COPY_EXTENTS_MAX as u64;
-        return Err(Refusal::TooManyPieces { limit }.into());
-    }
-    Ok(removed)
 }

@@ -320,7 +320,8 @@ impl<'t, 'b> Counter<'t, 'b> {
             if cause == Cause::Recount {
                 credit.withheld = credit.withheld.saturating_sub(before.saturating_sub(after));
             }
-            self.tx.set(&LinkCreditKey(quota), (credit.bytes > 0).then_some(&credit));
+            self.tx
+                .set(&LinkCreditKey(quota), (credit.bytes > 0).then_some(&credit));
             self.spent += 1;
         }
         self.tx.set(&CreditedFileKey(ino), (!new.0.is_empty()).then_some(new));

@@ -13,6 +13,8 @@
 //! | `snapshots` | names for a directory's content at one revision |
 //! | `displacement` | directories whose mirror or schedule no longer covers their former path |
 //! | `trash` | removals that can be undone |
+//! | `trash_rule`, `trash_guards` | what goes to the trash; who may get around it |
+//! | [`trash_space`] | giving entries up when space is lacking |
 //! | `trashed_trees`, `removed_directories` | the entries inside a directory in the trash; the permissions of removed directories |
 //! | `restore_cursors` | how far a directory has left the trash |
 //! | [`unlinked`], `reclaim` | removed files that clients may still read; deleting them in bounded steps |
@@ -40,6 +42,9 @@ pub(super) mod symlinks;
 pub(super) mod targets;
 pub(super) mod totals;
 pub(super) mod trash;
+pub(crate) mod trash_guards;
 pub(crate) mod trash_rows;
+pub(crate) mod trash_rule;
+pub mod trash_space;
 pub(super) mod trashed_trees;
 pub mod unlinked;

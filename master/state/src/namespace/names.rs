@@ -5,7 +5,7 @@
 
 use gabion_protocol::access::Reach;
 use gabion_protocol::ids::Ino;
-use gabion_protocol::messages::master::{AuditAction, FileTime};
+use gabion_protocol::messages::master::{AuditAction, FileTime, TrashCause};
 use gabion_protocol::path::FsPath;
 
 use super::entries::{self, check_removal, is_empty};
@@ -14,7 +14,7 @@ use super::permissions::{self, Origin};
 use super::symlinks::{self, FinalSymlink, PathEnd};
 use super::totals::Weight;
 use super::unlinked::{self, Top};
-use super::{audit, removed_directories};
+use super::{audit, removed_directories, trash_guards, trash_rule};
 use crate::access::paths::{self, Need};
 use crate::access::{inodes, protection};
 use crate::history::lookup;
@@ -145,6 +145,7 @@ pub(crate) fn rename(tx: &mut Tx<'_>, from: &FsPath, to: &FsPath, replace: bool)
     if !weight.fits(to) {
         return Err(Refusal::PathsTooLong.into());
     }
+    trash_guards::note_move(tx, from, to)?;
     link(tx, parent, name, source.ino, inode)?;
     audit::record(tx, AuditAction::Rename, (from, Some(to)), weight)?;
     answer(tx, to, source.ino)
@@ -211,7 +212,7 @@ pub(crate) fn set_mode_and_time(
 pub(crate) fn remove(tx: &mut Tx<'_>, path: &FsPath, recursive: bool) -> Result<Outcome, ApplyError> {
     let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Keep, Need::Name)?;
     let ino = removable(tx.rows(), path, recursive)?;
-    let weight = discard(tx, ino, path, AuditAction::Remove)?;
+    let weight = destroy(tx, ino, path, AuditAction::Remove)?;
     Ok(Outcome::Removed {
         files: weight.files,
         directories: weight.directories,
@@ -219,10 +220,21 @@ pub(crate) fn remove(tx: &mut Tx<'_>, path: &FsPath, recursive: bool) -> Result<
     })
 }
 
-/// Permanently removes the name `path` of the inode `ino`. If that was its last name, it is reclaimed with its contents once
-/// no client reads it. Files that others replace go this way too, not to the trash: a client replaces a file on purpose, and a
-/// job that rewrites its files every hour would fill the cluster with versions that no user asked to keep. A versioned directory does keep them.
+/// Takes the name `path` from the inode `ino`, which goes to the trash unless a version keeps it or the client has waived that.
 pub(crate) fn discard(tx: &mut Tx<'_>, ino: Ino, path: &FsPath, action: AuditAction) -> Result<Weight, ApplyError> {
+    if trash_rule::is_waived(tx, path)? || !trash_rule::protects(tx, path, ino)? {
+        return destroy(tx, ino, path, action);
+    }
+    let cause = match action {
+        AuditAction::Replace => TrashCause::Replaced,
+        _ => TrashCause::Removed,
+    };
+    Ok(trash_rule::move_in(tx, (path, ino), cause, trash_rule::wall_ms(tx))?.1)
+}
+
+/// Permanently removes the name `path` of the inode `ino`. If that was its last name and no version keeps it, it is reclaimed with
+/// its contents once no client reads it.
+pub(crate) fn destroy(tx: &mut Tx<'_>, ino: Ino, path: &FsPath, action: AuditAction) -> Result<Weight, ApplyError> {
     let (mut inode, weight) = entries::detach(tx, path, ino)?;
     audit::record(tx, action, (path, None), weight)?;
     removed_directories::remember(tx, path, ino, &inode)?;

@@ -3,9 +3,6 @@
 //! A removal unlinks one inode, with all that is below it, in one small log entry; restoring works the same way. What
 //! the inode holds is not changed, so that its totals remain right and count nowhere else.
 //!
-//! An inode in the trash has no name. So if a file with hard links loses one of its names, the trash gets a copy by reference,
-//! which is restored as a separate file. It also gets a copy of a file that a client keeps open, which can then still be changed.
-//!
 //! Invariants: a removal has three rows ([`TrashRecord`], its [`key::TrashPath`], and its [`KeyOnly`] with the deadline),
 //! all or none; nothing is restored after its deadline, because reclaiming may have begun.
 
@@ -13,18 +10,17 @@ use std::cmp::Reverse;
 
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits;
-use gabion_protocol::messages::master::{AuditAction, TrashId, TrashRef};
+use gabion_protocol::messages::master::{AuditAction, TrashCause, TrashId, TrashRef};
 use gabion_protocol::path::FsPath;
 
 use super::restore_cursors::Cursor;
 use super::symlinks::{self, FinalSymlink};
 use super::totals::Weight;
-use super::trash_rows::{count, insert};
+use super::trash_rows::count;
 pub(crate) use super::trash_rows::{path_key, terms, total};
 use super::trashed_trees::{self, Found};
-use super::{audit, entries, hard_links, names, unlinked};
+use super::{audit, entries, names, trash_guards, trash_rule, unlinked};
 use crate::access::paths::{self, Need};
-use crate::access::protection;
 use crate::migrate::levels::{Added, predates};
 use crate::store::assertions::deduct;
 use crate::store::key::{
@@ -51,41 +47,39 @@ pub(crate) fn put(tx: &mut Tx<'_>, path: &FsPath, recursive: bool, wall_ms: i64)
     }
     let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Keep, Need::Name)?;
     let ino = names::removable(tx.rows(), path, recursive)?;
-    if tx.hooks().replaces_trash(tx, path, ino)? {
+    if !trash_rule::protects(tx, path, ino)? {
         return names::remove(tx, path, recursive);
-    }
-    if !hard_links::fits_trash(&tx.require(&InodeKey(ino))?) {
-        return hard_links::remove_past_trash(tx, ino, path);
     }
     let row = TrashPathKey {
         path: path.clone(),
         removed: Reverse(tx.moment()),
     };
-    // The index by path has room for only one removal of a path in each log entry.
-    if tx.changes().contains_key(&row.row_key()) {
-        return Err(Refusal::NotMutation.into());
+    let is_repeated = !tx.is_upgraded() && tx.changes().contains_key(&row.row_key());
+    let (
+        kept,
+        Weight {
+            files,
+            directories,
+            bytes,
+            ..
+        },
+    ) = trash_rule::move_in(tx, (path, ino), TrashCause::Removed, wall_ms)?;
+    match kept {
+        // The previous release has room for only one removal of a path in each log entry.
+        Some(_) if is_repeated => Err(Refusal::NotMutation.into()),
+        Some(ino) => Ok(Outcome::Trashed {
+            ino,
+            files,
+            directories,
+            bytes,
+            keep_ms,
+        }),
+        None => Ok(Outcome::Removed {
+            files,
+            directories,
+            bytes,
+        }),
     }
-    let (mut inode, weight) = names::unlink(tx, path, ino)?;
-    let (ino, inode) = if inode.has_name() {
-        tx.put_changed(ino, &mut inode);
-        entries::duplicate(tx, ino, &inode, path)?
-    } else if stays_open(tx, ino, &inode)? {
-        let copy = entries::duplicate(tx, ino, &inode, path)?;
-        unlinked::keep(tx, ino, &inode, Some(path))?;
-        unlinked::unname(tx, ino, inode);
-        copy
-    } else {
-        unlinked::stop_keeping_linked(tx, ino, &inode)?;
-        (ino, inode)
-    };
-    insert(tx, path, (ino, inode), weight, wall_ms)?;
-    Ok(Outcome::Trashed {
-        ino,
-        files: weight.files,
-        directories: weight.directories,
-        bytes: weight.bytes,
-        keep_ms,
-    })
 }
 
 /// Removes a file, directory or symlink permanently, for a client that has asked for that.
@@ -104,22 +98,15 @@ pub(crate) fn bypass(tx: &mut Tx<'_>, path: &FsPath, recursive: bool, wall_ms: i
 
 /// Refuses to remove `ino` from `path` permanently, unless the sender manages that path or the trash would protect no file.
 pub(crate) fn require_to_bypass(tx: &Tx<'_>, path: &FsPath, ino: Ino) -> Result<(), ApplyError> {
-    if let Err(denial) = protection::require(tx, path)
-        && terms(tx.rows())?.keep_ms > 0
-        && !(tx.require(&InodeKey(ino))?.is_directory() && entries::is_empty(tx.rows(), ino)?)
-        && !tx.hooks().replaces_trash(tx, path, ino)?
-    {
-        return Err(denial.into());
+    match trash_guards::require_to_destroy(tx, path) {
+        Err(ApplyError::Refused(_))
+            if !trash_rule::protects(tx, path, ino)?
+                || tx.require(&InodeKey(ino))?.is_directory() && entries::is_empty(tx.rows(), ino)? =>
+        {
+            Ok(())
+        }
+        checked => checked,
     }
-    Ok(())
-}
-
-/// Returns whether a client keeps the file `ino` open, and one command can copy it for the trash.
-fn stays_open(tx: &Tx<'_>, ino: Ino, inode: &Inode) -> Result<bool, RowsError> {
-    let can_be_copied = inode
-        .file()
-        .is_some_and(|file| file.extents <= limits::COPY_EXTENTS_MAX as u64);
-    Ok(!tx.predates(Added::AtomicCalls) && can_be_copied && unlinked::is_kept_open(tx.rows(), ino, tx.now())?)
 }
 
 /// Returns the inode that was last removed from a path.
@@ -225,6 +212,7 @@ pub(crate) fn put_back(
     if !weight.fits(to) {
         return Err(Refusal::PathsTooLong.into());
     }
+    trash_guards::note_move(tx, from, to)?;
     names::link(tx, parent, to.name().ok_or(Refusal::Root)?, found.ino, inode)?;
     Ok(audit::record(tx, AuditAction::Restore, (from, Some(to)), weight)?)
 }
@@ -232,6 +220,7 @@ pub(crate) fn put_back(
 /// Takes an inode out of the trash. The caller must store it.
 pub(crate) fn take(tx: &mut Tx<'_>, found: &Found) -> Result<(Inode, Weight), RowsError> {
     let (ino, deadline) = (found.ino, found.removal.deadline);
+    trash_guards::note_restore(tx, &found.removal.path)?;
     if let Some(entry) = &found.entry {
         return trashed_trees::take(tx, entry, ino);
     }
@@ -248,23 +237,13 @@ pub(crate) fn take(tx: &mut Tx<'_>, found: &Found) -> Result<(Inode, Weight), Ro
 pub(crate) fn empty(tx: &mut Tx<'_>, entries: &[TrashId]) -> Result<Outcome, ApplyError> {
     at_most(entries.len(), limits::BATCH_ROWS_MAX)?;
     let before = total(tx.rows())?;
-    for &TrashId { ino, removed } in entries {
-        let Some(kept) = tx.get(&TrashKey(ino))? else {
+    for &id in entries {
+        let Some(kept) = unexpired(tx, id)?.filter(|kept| paths::allows(tx.rows(), Need::Name, &kept.path)) else {
             continue;
         };
-        if kept.removed.0 != removed || kept.deadline <= tx.now() || !paths::allows(tx.rows(), Need::Name, &kept.path) {
-            continue;
-        }
-        protection::require(tx, &kept.path)?;
-        if let Some((_, weight)) = forget(tx, ino)? {
-            audit::record(tx, AuditAction::EmptyTrash, (&kept.path, None), weight)?;
-        }
-        let due_at = |deadline| ReclaimKey { deadline, ino };
-        tx.delete(&due_at(kept.deadline));
-        let inode = tx.require(&InodeKey(ino))?;
-        if !unlinked::keep(tx, ino, &inode, Some(&kept.path))? {
-            tx.put(&due_at(tx.now()), &KeyOnly);
-        }
+        trash_guards::require_to_destroy(tx, &kept.path)?;
+        let weight = purge(tx, id.ino, &kept)?;
+        audit::record(tx, AuditAction::EmptyTrash, (&kept.path, None), weight)?;
     }
     let after = total(tx.rows())?;
     Ok(Outcome::Removed {
@@ -272,6 +251,24 @@ pub(crate) fn empty(tx: &mut Tx<'_>, entries: &[TrashId]) -> Result<Outcome, App
         directories: deduct(before.directories, after.directories),
         bytes: before.bytes.saturating_sub(after.bytes),
     })
+}
+
+/// Returns the removal `id` if it can still be undone.
+pub(super) fn unexpired(tx: &Tx<'_>, id: TrashId) -> Result<Option<TrashRecord>, RowsError> {
+    let kept = tx.get(&TrashKey(id.ino))?;
+    Ok(kept.filter(|kept| kept.removed.0 == id.removed && kept.deadline > tx.now()))
+}
+
+/// Deletes the removal `kept` before its time, and returns its weight. It is reclaimed as soon as no client reads it.
+pub(super) fn purge(tx: &mut Tx<'_>, ino: Ino, kept: &TrashRecord) -> Result<Weight, RowsError> {
+    let weight = forget(tx, ino)?.map(|(_, weight)| weight);
+    let due_at = |deadline| ReclaimKey { deadline, ino };
+    tx.delete(&due_at(kept.deadline));
+    let inode = tx.require(&InodeKey(ino))?;
+    if !unlinked::keep(tx, ino, &inode, Some(&kept.path))? {
+        tx.put(&due_at(tx.now()), &KeyOnly);
+    }
+    Ok(weight.unwrap_or_default())
 }
 
 /// Deletes the rows of a removal that cannot be undone any more, or is being undone, except for its [`KeyOnly`].

@@ -2,14 +2,15 @@
 
 use std::cmp::Reverse;
 
-use gabion_protocol::ids::Ino;
-use gabion_protocol::messages::master::AuditAction;
+use gabion_protocol::ids::{Ino, StateTime};
+use gabion_protocol::messages::master::{FileVersion, TrashCause, TrashOrigin};
 use gabion_protocol::path::FsPath;
 
 use super::totals::Weight;
-use super::{audit, unlinked};
+use super::unlinked;
 use crate::store::key::{
-    self, Inode, TrashKey, TrashPath, TrashPathKey, TrashRecord, TrashTerms, TrashTermsKey, TrashTotal, TrashTotalKey,
+    self, Inode, Key as _, Revision, TrashKey, TrashPath, TrashPathKey, TrashRecord, TrashTerms, TrashTermsKey,
+    TrashTotal, TrashTotalKey,
 };
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::Tx;
@@ -24,26 +25,60 @@ pub(crate) fn total(rows: &dyn Rows) -> Result<TrashTotal, RowsError> {
     Ok(key::get(rows, &TrashTotalKey)?.unwrap_or_default())
 }
 
-/// Adds an inode to the trash, which has just lost its only name `path`.
+/// Where something was before it came to the trash, and why it came.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Departed<'a> {
+    pub(crate) path: &'a FsPath,
+    pub(crate) directory: Ino,
+    pub(crate) cause: TrashCause,
+}
+
+/// Adds an inode without a name to the trash. It may be a copy of an `original`, and its content has existed `since` that time.
 pub(crate) fn insert(
     tx: &mut Tx<'_>,
-    path: &FsPath,
+    Departed { path, directory, cause }: Departed<'_>,
     (ino, inode): (Ino, Inode),
-    weight: Weight,
+    (original, since): (Option<FileVersion>, Option<StateTime>),
     wall_ms: i64,
 ) -> Result<(), RowsError> {
+    let (sender, actor) = (tx.command.sender(), tx.command.actor());
+    let client = tx.command.client.map_or(0, |client| client.session.client());
+    let origin = tx.is_upgraded().then(|| TrashOrigin {
+        directory,
+        cause,
+        revision: tx.moment().0,
+        key: sender.map(|sender| sender.key.clone()),
+        user: sender.and_then(|sender| sender.user.clone()),
+        uid: actor.map(|actor| actor.uid),
+        operation: u64::from(client) << 32 | u64::from(actor.map_or(0, |actor| actor.process)),
+        original,
+        lived_ms: since.map(|since| tx.now().0.saturating_sub(since.0)),
+    });
     let kept = TrashRecord {
         path: path.clone(),
-        removed: tx.moment(),
+        removed: next_number(tx, path)?,
         removed_ms: wall_ms,
         deadline: tx.now().plus(terms(tx.rows())?.keep_ms),
-        origin: None,
+        origin,
     };
+    let weight = Weight::of(tx.rows(), ino, &inode)?;
     unlinked::put(tx, ino, inode, kept.deadline);
     tx.put(&path_key(&kept), &TrashPath { ino });
     tx.put(&TrashKey(ino), &kept);
-    count(tx, weight, u64::wrapping_add)?;
-    audit::record(tx, AuditAction::Trash, (path, None), weight)
+    count(tx, weight, u64::wrapping_add)
+}
+
+/// Returns the number of the next removal of `path`. It is the revision, unless earlier removals have used that number up.
+fn next_number(tx: &Tx<'_>, path: &FsPath) -> Result<Revision, RowsError> {
+    if !tx.is_upgraded() {
+        return Ok(tx.moment());
+    }
+    let now = TrashPathKey {
+        path: path.clone(),
+        removed: Reverse(tx.moment()),
+    };
+    let newest = key::scan::<TrashPathKey>(tx.rows(), &TrashPathKey::prefix(path.clone()), &key::after(&now), 1)?.pop();
+    Ok(newest.map_or_else(|| tx.moment(), |(row, _)| Revision(row.removed.0.0 + 1)))
 }
 
 /// Returns the key of a removal in the index by path.

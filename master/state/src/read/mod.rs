@@ -330,7 +330,7 @@ fn trash_page(
         more,
         now,
         keep_ms: trash::terms(rows)?.keep_ms,
-        given_up: Vec::new(),
+        given_up: crate::namespace::trash_space::losses(rows)?,
         totals: TrashTotals {
             entries: total.entries,
             files: total.files,

@@ -1,7 +1,7 @@
 //! Describes the command that a transaction applies: who has sent it, what it is for, and which edit is running.
 
 use gabion_protocol::ids::{Ino, SessionId};
-use gabion_protocol::messages::master::FileTime;
+use gabion_protocol::messages::master::{Actor, FileTime};
 use gabion_protocol::permissions::USUAL_UMASK;
 
 use super::client_command::Sender;
@@ -29,6 +29,10 @@ pub(crate) struct Client<'a> {
     pub(crate) applies_permissions: bool,
     /// Whether the files that the command keeps open are reserved for this client.
     pub(crate) claims_files: bool,
+    /// The program behind each mutation. The last one also stands for all further mutations.
+    pub(crate) actors: &'a [Actor],
+    /// Whether the client wants what it replaces or truncates to be deleted permanently.
+    pub(crate) bypasses_trash: bool,
 }
 
 /// What a command is for. Each purpose but the first exempts it from some rules.
@@ -49,6 +53,8 @@ pub(crate) enum Purpose {
 /// What an edit specifies for the inode that it creates or changes.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct CurrentEdit {
+    /// The number of mutations before it in the command.
+    pub(crate) position: usize,
     /// The sender's time. Only mutations have one.
     pub(crate) time: Option<FileTime>,
     /// The number that the holder of a delegation has chosen for the new inode.
@@ -78,6 +84,12 @@ impl<'a> Invocation<'a> {
     pub(crate) fn claimant(&self) -> Option<u32> {
         let client = self.client?;
         client.claims_files.then(|| client.session.client())
+    }
+
+    /// Returns the program on whose behalf a mount has sent the current edit.
+    pub(crate) fn actor(&self) -> Option<Actor> {
+        let actors = self.client?.actors;
+        actors.get(self.edit.position).or_else(|| actors.last()).copied()
     }
 
     pub(crate) fn umask(&self) -> u32 {

@@ -83,7 +83,7 @@ pub use files::snapshots::{
 };
 pub use files::trash::{
     Actor, DirectoryRemoval, KeptIn, TrashAfter, TrashCause, TrashEntry, TrashId, TrashLoss, TrashOrigin, TrashPage,
-    TrashRef, TrashTotals,
+    TrashRef, TrashTotals, is_temporary,
 };
 pub use files::tree::{TreeCopy, TreeProgress};
 pub use files::versions::{

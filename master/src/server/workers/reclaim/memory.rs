@@ -18,6 +18,8 @@ pub(crate) struct Reclaims {
     uploads: Mutex<Vec<Weak<u64>>>,
     /// The monotonic time of the last command that frees space.
     pub(crate) ordered: Mutex<Option<Duration>>,
+    /// The totals of a trash that has turned out to hold nothing that would free space.
+    pub(crate) useless_trash: Mutex<Option<gabion_state::key::TrashTotal>>,
     pub(crate) changed: Notify,
 }
 

@@ -1,9 +1,10 @@
 //! Frees space early: while chunkservers lack space, removed data that waits for its readers is deleted before its time.
 //!
 //! `plan::room` computes how much is lacking, [`gabion_state::unlinked`] chooses what is deleted. Files that clients are known
-//! to read go last, and only while an upload waits for space and nothing else is left to delete.
+//! to read go last, and only while an upload waits for space and nothing else is left to delete. Before that, the trash gives up entries.
 
 pub(in crate::server) mod memory;
+mod trash;
 
 use std::time::Duration;
 
@@ -26,7 +27,7 @@ pub(in crate::server) const INTERVAL: Duration = Duration::from_millis(500);
 const COMMANDS_MAX: usize = 20;
 
 /// Returns whether chunkservers may soon have more free space than they report: because space is being freed, because
-/// removed data waits that no client reads, or, `with_readers`, also data that clients read.
+/// removed data waits that no client reads, because the trash has to make room, or, `with_readers`, also data that clients read.
 ///
 /// # Errors
 /// If the rows cannot be read.
@@ -35,12 +36,25 @@ pub(in crate::server) async fn is_room_coming(master: &Master, with_readers: boo
         return Ok(true);
     }
     let Waiting { unread, read } = master.read_stale(|view| unlinked::waiting(view)).await?;
-    Ok(unread || read && with_readers)
+    Ok(unread || read && with_readers || trash::will_make_room(master).await?)
 }
 
 /// Deletes removed data ahead of schedule while chunkservers are short of space.
 pub(super) struct Reclaimer {
-    pub(super) term: u64,
+    term: u64,
+    trimmer: trash::Trimmer,
+    /// Whether the previous round has freed space early.
+    has_reclaimed: bool,
+}
+
+impl Reclaimer {
+    pub(super) fn new(term: u64) -> Self {
+        Self {
+            term,
+            trimmer: trash::Trimmer::default(),
+            has_reclaimed: false,
+        }
+    }
 }
 
 impl Worker for Reclaimer {
@@ -55,6 +69,10 @@ impl Worker for Reclaimer {
         if master.memory.reclaims.has_effect_to_come() {
             return Ok(());
         }
+        // Data that cannot be restored anyway gets one round to make room.
+        let is_first = !std::mem::take(&mut self.has_reclaimed);
+        let may_suffice = is_first && master.read_stale(|view| unlinked::waiting(view)).await?.unread;
+        self.trimmer.trim(master, self.term, may_suffice).await?;
         let wanted = master.memory.reclaims.largest_awaited_chunk();
         let found = master.read_stale(|view| Ok((read::cluster(view)?, unlinked::waiting(view)?)));
         let (Some(cluster), waiting) = found.await? else {
@@ -81,6 +99,7 @@ impl Worker for Reclaimer {
             };
         }
         *master.memory.reclaims.ordered.lock() = Some(monotonic());
+        self.has_reclaimed = true;
         // This tick reclaims the files at once, so that the next one, which may be a second away, finds their chunks.
         master
             .propose_in_term(self.term, &Command::Tick { advance_ms: 0 })

@@ -1,7 +1,8 @@
 //! Changes the entries of a target's directory.
 //!
 //! An entry that is removed or replaced is first *parked* under a temporary name. A later step can therefore still move it, or anything
-//! below it, to a new place, and renames need no particular order. Parked entries are deleted at the end of the round.
+//! below it, to a new place, and renames need no particular order. Parked entries go to the trash at the end of the round,
+//! under their former paths.
 //!
 //! An entry from a subdirectory loses the protection of the directories above it, so it is parked in a private directory. An entry of
 //! the top directory is parked there, because its paths might not fit one level deeper.
@@ -9,7 +10,7 @@
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::HARD_LINKS_MAX;
 use gabion_protocol::messages::master::mirrors::{EntryChange, NewFile, NodeKind, Placement};
-use gabion_protocol::messages::master::{AuditAction, UploadOptions};
+use gabion_protocol::messages::master::{AuditAction, TrashCause, UploadOptions};
 use gabion_protocol::path::FsPath;
 
 use super::kept::{self, Kept};
@@ -21,10 +22,11 @@ use crate::files::uploads;
 use crate::history;
 use crate::namespace::entries::join;
 use crate::namespace::totals::Weight;
-use crate::namespace::{arrival, entries, names, symlinks};
+use crate::namespace::trash_rows::Departed;
+use crate::namespace::{arrival, entries, names, symlinks, trash_rule};
 use crate::store::key::{self, AttributesKey, Body, DentryKey, Inode, InodeKey, Key as _, Revision, Total, TotalKey};
 use crate::store::reply::Refusal;
-use crate::store::tx::{ApplyError, Tx};
+use crate::store::tx::{ApplyError, Tx, if_allowed};
 
 /// The most entries that one command deletes **[format]**.
 const SWEPT_MAX: usize = 400;
@@ -288,11 +290,63 @@ impl Tree {
                 kept.ok_or(Refusal::HasSnapshots { path })?
                     .take_snapshots(tx, ino, &name)?;
             } else {
-                names::discard(tx, ino, &path, AuditAction::Remove)?;
+                self.discard(tx, (&at, &path), ino)?;
                 self.drop_stray_version(tx, ino)?;
             }
         }
         Ok(Some((at.parent, at.name)))
+    }
+
+    /// Removes the parked `entry`, which has this `path`. The trash gets `ino` if that was in the tree when the round began.
+    fn discard(&self, tx: &mut Tx<'_>, (entry, path): (&DentryKey, &FsPath), ino: Ino) -> Result<(), ApplyError> {
+        let former = match tx.is_upgraded() && trash_rule::protects(tx, path, ino)? {
+            true => self.former_place(tx, entry, ino)?,
+            false => None,
+        };
+        let Some((directory, former)) = former else {
+            return names::destroy(tx, ino, path, AuditAction::Remove).map(drop);
+        };
+        let cause = match if_allowed(names::find(tx.rows(), &former))? {
+            Some(_) => TrashCause::Replaced,
+            None => TrashCause::Removed,
+        };
+        let (mut inode, _) = entries::detach(tx, path, ino)?;
+        if !inode.has_name() && inode.versioning().is_none() {
+            inode.versions = None;
+        }
+        let departed = Departed {
+            path: &former,
+            directory,
+            cause,
+        };
+        trash_rule::admit(tx, departed, (ino, inode), self.wall_ms)?;
+        Ok(())
+    }
+
+    /// Returns the directory and the path that the parked `entry` of `ino` stands for.
+    fn former_place(&self, tx: &Tx<'_>, entry: &DentryKey, ino: Ino) -> Result<Option<(Ino, FsPath)>, ApplyError> {
+        let at_start = |ino| history::get(tx.base(), &InodeKey(ino), Some(self.start.revision));
+        let Some(inode) = at_start(ino)? else { return Ok(None) };
+        let mut lost = None;
+        for name in inode.names() {
+            let row = DentryKey::new(name.ino, &name.name);
+            if row == *entry || lost.is_none() && tx.get(&row)?.is_none_or(|now| now.ino != ino) {
+                lost = Some(name.clone());
+            }
+        }
+        let Some(mut place) = lost else { return Ok(None) };
+        let (directory, mut below) = (place.ino, format!("/{}", place.name));
+        while place.ino != self.root {
+            match at_start(place.ino)?.filter(|above| above.has_name() && place.ino != Ino::ROOT) {
+                Some(above) => place = above.parent,
+                None => return Ok(None),
+            }
+            below.insert_str(0, &format!("/{}", place.name));
+        }
+        let path = FsPath::parse(&format!("{}{below}", self.path.as_str().trim_end_matches('/'))).ok();
+        Ok(path
+            .filter(|_| !place.name.starts_with(&self.parked))
+            .map(|path| (directory, path)))
     }
 }
 

@@ -2,14 +2,15 @@
 
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{COPY_EXTENTS_MAX, VERSION_EXTENTS_MAX};
-use gabion_protocol::messages::master::{AuditAction, VERSIONS_DIRECTORY};
+use gabion_protocol::messages::master::{AuditAction, TrashCause, VERSIONS_DIRECTORY};
 use gabion_protocol::path::FsPath;
 
 use super::is_ordinary;
 use crate::history::slot::{Found, Slot};
 use crate::namespace::totals::Weight;
+use crate::namespace::trash_rows::Departed;
 use crate::namespace::{audit, entries, trash_rows};
-use crate::store::key::{DentryKey, Inode, Version};
+use crate::store::key::{DentryKey, Inode, InodeKey, Version};
 use crate::store::reply::{Refusal, VersionRefusal};
 use crate::store::tx::{ApplyError, Tx, if_allowed};
 
@@ -123,10 +124,19 @@ pub(super) fn displace(tx: &mut Tx<'_>, slot: &Slot, found: &Found) -> Result<()
         return destroy(tx, slot, found);
     }
     let path = slot.archive_path(found.version.number)?;
+    let directory = tx.require(&InodeKey(found.ino))?.parent.ino;
     let (mut inode, weight) = take(tx, slot, &path, found)?;
     inode.versions = None;
     let wall_ms = tx.client_clocks().wall_ms;
-    Ok(trash_rows::insert(tx, &path, (found.ino, inode), weight, wall_ms)?)
+    let (path, cause, born) = (&path, TrashCause::Replaced, inode.born);
+    trash_rows::insert(
+        tx,
+        Departed { path, directory, cause },
+        (found.ino, inode),
+        (None, born),
+        wall_ms,
+    )?;
+    Ok(audit::record(tx, AuditAction::Trash, (path, None), weight)?)
 }
 
 /// Moves an old version back to the path of `slot`.

@@ -223,6 +223,7 @@ impl Move<'_> {
         let (above, name) = self.to.parent_and_name().ok_or(Refusal::Root)?;
         let parent = names::find_directory(tx.rows(), &above)?;
         refuse_unfinished(tx, self.source, (parent, name))?;
+        crate::namespace::trash_guards::note_move(tx, self.from, self.to)?;
         if let Some(target) = tx.get(&DentryKey::new(parent, name))? {
             names::make_way(tx, Dentry::directory(self.source), target, self.to, replace)?;
         }
@@ -303,7 +304,7 @@ impl Move<'_> {
         }
         let stand_in = names::removable(tx.rows(), self.to, false)?;
         let place = tx.require(&InodeKey(stand_in))?.parent;
-        names::discard(tx, stand_in, self.to, AuditAction::Replace)?;
+        names::destroy(tx, stand_in, self.to, AuditAction::Replace)?;
         let (inode, weight) = entries::detach(tx, self.from, self.source)?;
         entries::attach(tx, place.ino, &place.name, self.source, inode)?;
         Ok(audit::record(

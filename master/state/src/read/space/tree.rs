@@ -120,7 +120,11 @@ impl Finder<'_> {
         for name in inode.names() {
             let (mut at, mut below) = (name.ino, format!("/{}", name.name));
             for _ in 0..DEPTH_MAX {
-                let directory = if at == pin.root || at == Ino::ROOT { None } else { then(at)? };
+                let directory = if at == pin.root || at == Ino::ROOT {
+                    None
+                } else {
+                    then(at)?
+                };
                 let Some(Inode { parent, .. }) = directory else { break };
                 (at, below) = (parent.ino, format!("/{}{below}", parent.name));
             }
@@ -140,7 +144,11 @@ impl Finder<'_> {
             path = key.replacen(&format!("/{VERSIONS_DIRECTORY}/"), "/", 1);
         }
         let below = path.strip_prefix(self.top.as_str().trim_end_matches('/'))?;
-        let below = if below.is_empty() { below } else { below.strip_prefix('/')? };
+        let below = if below.is_empty() {
+            below
+        } else {
+            below.strip_prefix('/')?
+        };
         Some((holder, below.split_once('/').map(|(name, _)| name.to_owned())))
     }
 }

@@ -42,6 +42,9 @@ pub struct Inode {
     /// because nobody has placed it there.
     #[serde(skip)]
     pub placed: Option<StateTime>,
+    /// The state time at which the inode got its first name, from feature level 6 on.
+    #[serde(skip)]
+    pub born: Option<StateTime>,
 }
 
 /// The fields of an inode for hard links, special files and exact times.
@@ -71,7 +74,7 @@ impl Value for Inode {
             self.holes(),
             &self.posix,
             &self.versions,
-            self.placed,
+            (self.placed, self.born),
         );
         versioned(Self::VERSION, &fields)
     }
@@ -84,7 +87,8 @@ impl Value for Inode {
         let Some((&Self::VERSION, rest)) = bytes.split_first() else {
             return old_rows::decode_inode(bytes);
         };
-        let (mut inode, changed_ms, holes, posix, versions, placed): (Self, _, _, _, _, _) = decode_postcard(rest)?;
+        let (mut inode, changed_ms, holes, posix, versions, (placed, born)): (Self, _, _, _, _, _) =
+            decode_postcard(rest)?;
         if let Body::File(content) | Body::Upload(Upload { content, .. }) = &mut inode.body {
             content.holes = holes;
         }
@@ -93,6 +97,7 @@ impl Value for Inode {
             posix,
             versions,
             placed,
+            born,
             ..inode
         })
     }
@@ -231,6 +236,7 @@ impl Inode {
             posix: PosixFields::default(),
             versions: None,
             placed: None,
+            born: None,
         }
     }
 

@@ -77,7 +77,8 @@ pub use table::*;
 pub use takeover::{Rehearsal, Replaced, Taken, Takeover};
 pub use total::{ChangeCount, Total};
 pub use trash::{
-    KeptOpen, NextDirectoryExpiry, Readers, ReclaimProgress, RemovedDirectory, TrashPath, TrashRecord, Unlinked,
+    KeptOpen, NextDirectoryExpiry, Readers, ReclaimProgress, RemovedDirectory, TrashGuard, TrashLosses, TrashPath,
+    TrashRecord, Unlinked,
 };
 pub use upload::{Resumable, UploadTarget, WriteLease};
 pub use versions::{Version, VersionExpiry, VersionRole, VersionedTree};

@@ -170,6 +170,7 @@ table! {
         OperatorSettingsKey = 60 => OperatorSettings,
         RetentionLimitKey = 61 => RetentionLimit,
         NextDirectoryExpiryKey = 62 => NextDirectoryExpiry,
+        TrashLossesKey = 63 => TrashLosses,
         UsageHistoryKey = 75 => UsageHistory,
         ReadOnlyTreesKey = 90 => ReadOnlyTrees,
     }
@@ -535,6 +536,9 @@ table! {
 
     /// The groups of the people whom client keys have signed in.
     Membership = 77: MembershipKey(Identity) => Membership,
+
+    /// The confined keys that have moved or restored what the trash protects against them.
+    TrashGuard = 78: TrashGuardKey(Identity) => TrashGuard,
 
     /// The versioned directories, and all directories above them.
     VersionedTree = 80: VersionedTreeKey(Ino) => VersionedTree,

@@ -1,7 +1,7 @@
 //! Unlinked inodes: those that can be restored, those that clients may still read, and how far one is reclaimed.
 
 use gabion_protocol::ids::{Ino, StateTime};
-use gabion_protocol::messages::master::TrashOrigin;
+use gabion_protocol::messages::master::{TrashLoss, TrashOrigin};
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
 
@@ -36,6 +36,19 @@ impl Value for TrashRecord {
             ..kept
         })
     }
+}
+
+/// What the trash has given up for lack of space, by directory. Losses that have expired may still be listed.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct TrashLosses(pub Vec<TrashLoss>);
+
+/// When a key last did something that would let it get around the trash.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct TrashGuard {
+    /// When it moved something from a place that it does not manage to one where it may delete permanently.
+    pub moved: Option<StateTime>,
+    /// When it restored something from a place that it does not manage.
+    pub restored: Option<(StateTime, Revision)>,
 }
 
 /// An inode that was removed from the path.

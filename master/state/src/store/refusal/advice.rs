@@ -22,6 +22,8 @@ impl Refusal {
                 "to revoke an operator's key, issue another operator key and run the command with that"
             }
             Self::Symlink { .. } => "remove the symlink, or name the directory that it points to as the destination",
+            Self::MustUseTrash => "remove it without --now; the trash counts against no quota",
+            Self::TooLargeForTrash => "remove the file and create a new one",
             Self::NotInTrash { .. } => "list the trash with `gabion trash list`",
             Self::InTrashedDirectory { .. } => "name that directory instead",
             Self::NoPlaceToRestore { .. } => {

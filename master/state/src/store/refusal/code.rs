@@ -81,6 +81,8 @@ impl Refusal {
             Self::InSnapshot { .. } => ErrorCode::ReadOnly,
             Self::QuotaExceeded { .. } => ErrorCode::QuotaExceeded,
             Self::PreconditionFailed { .. } => ErrorCode::PreconditionFailed,
+            Self::MustUseTrash => ErrorCode::WrongRole,
+            Self::TooLargeForTrash => ErrorCode::LimitExceeded,
             Self::Bootstrapped => ErrorCode::WrongCluster,
             Self::LevelDown { .. }
             | Self::ChunkNotSealed { .. }

@@ -539,6 +539,12 @@ pub enum Refusal {
     /// An ACL cannot be set.
     #[error("the ACL is not valid: {0}")]
     Acl(gabion_protocol::permissions::AclError),
+    /// The key may not delete anything permanently at the moment: see [`crate::store::key::TrashGuard`].
+    #[error("this key has recently moved files out of a directory that it does not manage, so it must use the trash")]
+    MustUseTrash,
+    /// A file cannot lose its content, because one command cannot copy that for the trash.
+    #[error("the file has too many extents for the trash to keep a copy of it")]
+    TooLargeForTrash,
 }
 
 impl Refusal {

@@ -36,6 +36,8 @@ mod sample_commands;
 mod teams;
 #[cfg(test)]
 mod trash_costs;
+#[cfg(test)]
+mod trash_rule;
 
 /// What a client key needs for a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -137,6 +137,7 @@ fn inode(body: Body) -> Inode {
         posix: PosixFields::default(),
         versions: None,
         placed: None,
+        born: None,
     }
 }
 
@@ -1061,6 +1062,7 @@ fn refusals_are_numbered_in_order_and_say_what_to_do() {
     );
     all.push(Refusal::KeyHasTooMany { table, held });
     all.push(Refusal::Acl(gabion_protocol::permissions::AclError::Repeated(2)));
+    all.extend([Refusal::MustUseTrash, Refusal::TooLargeForTrash]);
     assert_eq!(all.len(), super::access::variants::<Refusal>());
     for (number, refusal) in all.into_iter().enumerate() {
         assert_eq!(

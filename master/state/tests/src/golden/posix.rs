@@ -23,7 +23,7 @@ pub(super) fn all(golden: &mut Golden) {
     };
     let linked = Inode { changed_ms: Some(300), posix, ..inode(Body::File(Content { holes: 9, ..CONTENT })) };
     golden.row("inode.posix", &InodeKey(Ino(2)), &linked);
-    let placed = Inode { placed: Some(StateTime(300)), ..inode(Body::Directory) };
+    let placed = Inode { placed: Some(StateTime(300)), born: Some(StateTime(2)), ..inode(Body::Directory) };
     golden.line("value.inode.placed", &placed.encode());
     assert_eq!(Inode::decode(&placed.encode()), Ok(placed));
     let total = Total { directories: 3, modified_ms: Some(300), modified_nanos: 7, counted_subdirectories: Some(2), ..Total::default() };

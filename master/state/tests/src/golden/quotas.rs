@@ -135,8 +135,19 @@ fn rows(golden: &mut Golden) {
 #[test]
 fn the_credits_for_hard_links_keep_their_bytes() {
     let (mut golden, directory) = (Golden::default(), Ino(2));
-    golden.row("credit", &LinkCreditKey(directory), &LinkCredit { bytes: 300, withheld: 1 });
-    golden.row("file", &CreditedFileKey(Ino(5)), &CreditedFile([(directory, 300)].into()));
+    golden.row(
+        "credit",
+        &LinkCreditKey(directory),
+        &LinkCredit {
+            bytes: 300,
+            withheld: 1,
+        },
+    );
+    golden.row(
+        "file",
+        &CreditedFileKey(Ino(5)),
+        &CreditedFile([(directory, 300)].into()),
+    );
     let (stage, path) = (Recount::ARRIVAL, vec![(Ino(3), "a".to_owned())]);
     golden.row("recount", &RecountKey { stage, directory }, &Recount { path });
     let expected = [

@@ -1046,6 +1046,23 @@ impl Model {
         assert_eq!(outcome, removed);
     }
 
+    /// Records what the last step has replaced or truncated. A restore must bring back what the path held `before`.
+    fn note_displaced(&mut self, before: &BTreeMap<FsPath, Node>) {
+        use gabion_protocol::messages::master::TrashCause;
+        for entry in read::trash(&self.machine.rows, None, 1000).unwrap().entries {
+            let is_displaced = entry.origin.is_some_and(|origin| origin.cause != TrashCause::Removed);
+            if is_displaced && self.removals.iter().all(|removal| removal.id != entry.id) {
+                self.removals.push(Removal {
+                    id: entry.id,
+                    tree: [(entry.path.clone(), before[&entry.path].clone())].into(),
+                    path: entry.path,
+                    goes: self.now + TRASH_MS,
+                    is_over: false,
+                });
+            }
+        }
+    }
+
     /// The trash as the state machine lists it is what can be undone.
     fn compare_trash(&self) {
         let there = |removal: &&Removal| !removal.is_over && removal.goes > self.now;
@@ -1197,8 +1214,10 @@ fn weight_of<'a>(nodes: impl Iterator<Item = &'a Node>) -> (u64, u64, u64) {
 fn run(steps: Vec<Step>) -> Sent {
     let mut model = Model::new();
     for step in steps {
+        let before = model.tree.clone();
         model.step(step);
         model.machine.check();
+        model.note_displaced(&before);
         model.compare_trash();
         model.compare_snapshots();
         model.compare_quotas();

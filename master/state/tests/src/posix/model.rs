@@ -205,9 +205,37 @@ impl Model {
         let new = Ino(key::require(&self.world.machine.rows, &CountersKey).unwrap().ino);
         let applied = after.apply(mutation, new, &self.world.chunks);
         let result = self.world.mutate(vec![mutation.clone()]);
+        let is_upgraded = read::is_upgraded(&self.world.machine.rows).unwrap();
+        let written = self
+            .tree
+            .nodes
+            .get(&mutation.edit.base)
+            .cloned()
+            .filter(|node| is_upgraded && self.tree.is_live(node.ino));
         self.judge(applied.map(|()| after), &result, mutation);
         let mutated = result?;
         match &mutation.edit.action {
+            EditAction::Rename { .. }
+                if is_upgraded && found.is_some() && found != self.tree.find(&mutation.edit.path) =>
+            {
+                self.trashed(&mutation.edit.path, found.unwrap());
+            }
+            EditAction::Write(write)
+                if write.length == Some(0)
+                    && written.as_ref().is_some_and(|node| node.kind != Kind::File(Vec::new())) =>
+            {
+                let entries = read::trash(&self.world.machine.rows, None, 1000).unwrap().entries;
+                let entry = entries.iter().max_by_key(|entry| entry.id.ino).unwrap();
+                assert_eq!(entry.origin.as_ref().unwrap().original.unwrap().ino, mutation.edit.base);
+                self.tree.nodes.insert(
+                    entry.id.ino,
+                    Node {
+                        ino: entry.id.ino,
+                        ..written.unwrap()
+                    },
+                );
+                self.trash.insert(entry.id.ino, entry.goes);
+            }
             EditAction::MoveToTrash => self.trashed(&mutation.edit.path, found.unwrap()),
             EditAction::Write(_) if self.names_in_trash(mutation.edit.base) > 0 => self.count("write below the trash"),
             _ => {}

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::access::s3::UPLOADS_DIRECTORY;
 use crate::ids::{Ino, StateTime};
 use crate::keys::Identity;
 use crate::messages::master::{Entry, FileVersion};
@@ -193,4 +194,19 @@ pub struct TrashPage {
     /// What was deleted for lack of space, as far as it concerns the listing.
     #[serde(skip)]
     pub given_up: Vec<TrashLoss>,
+}
+
+/// The number of hexadecimal digits in the id of a multipart upload.
+const UPLOAD_ID_DIGITS: usize = 44;
+
+/// Returns whether `path` is a multipart upload, a part of one, or a file that a gateway has staged beside them **[format]**. The trash
+/// does not protect these.
+#[must_use]
+pub fn is_temporary(path: &FsPath) -> bool {
+    let is_id = |name: &str| {
+        let id = name.strip_prefix(".staged-").unwrap_or(name);
+        id.len() == UPLOAD_ID_DIGITS && id.bytes().all(|digit| digit.is_ascii_hexdigit())
+    };
+    let below = path.names().skip_while(|name| *name != UPLOADS_DIRECTORY);
+    below.take(3).any(is_id)
 }

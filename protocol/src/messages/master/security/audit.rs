@@ -13,7 +13,7 @@ pub enum AuditAction {
     Remove,
     /// A file or directory was moved to the trash.
     Trash,
-    /// A file or an empty directory was removed permanently, because another one took its name.
+    /// A file or an empty directory was replaced: another one took its name.
     Replace,
     /// A file or directory was renamed.
     Rename,
