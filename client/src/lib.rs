@@ -119,6 +119,8 @@ pub use api::unlinked_file::KeptOpen;
 pub use api::{objects, versions};
 pub use base::config::{ClientTls, Config, DiskCacheConfig, Settings};
 pub use base::error::Error;
+#[doc(hidden)]
+pub use connections::masters::for_actors;
 pub use connections::masters::on_behalf_of;
 #[doc(hidden)]
 pub use connections::masters::verbatim;

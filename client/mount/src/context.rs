@@ -5,14 +5,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures_util::future::OptionFuture;
 use gabion_client::terminal::Failure;
 use gabion_client::{
     AttributeFilter, ChangeOptions, Channel, ChannelOptions, Client, Error, ErrorCode, FileReader, FsPath, Ino, Leases,
-    Metadata, MetadataPage, Precondition,
+    Metadata, MetadataPage, Precondition, for_actors,
 };
 use gabion_protocol::limits::{CHUNK_BYTES_DEFAULT, PACKET_BYTES};
 use gabion_protocol::locks::LockScope;
-use gabion_protocol::messages::master::{Edit, EditAction, Mutated};
+use gabion_protocol::messages::master::{Actor, Edit, EditAction, Mutated};
 use gabion_protocol::output::note;
 use gabion_protocol::permissions::NewMode;
 use gabion_protocol::process::write_time_us;
@@ -53,6 +54,8 @@ pub(crate) struct Change {
     pub(crate) keep_open: bool,
     /// The attributes of the whiteout that a rename leaves at its source, if it leaves one.
     pub(crate) whiteout: Option<Update>,
+    /// The program that removes or renames something.
+    pub(crate) actor: Option<Actor>,
 }
 
 impl Change {
@@ -63,6 +66,7 @@ impl Change {
             precondition: None,
             keep_open: false,
             whiteout: None,
+            actor: None,
         }
     }
 
@@ -130,6 +134,7 @@ impl Context {
         let capacity = cache::capacity(table_bytes);
         let mut config = options.config.clone();
         config.memory_bytes_max = eighth;
+        config.bypasses_trash = options.bypass_trash;
         let wait = config.wait;
         let mut client = Client::connect_lazily(config).await?;
         if let Some(origin) = origin {
@@ -291,7 +296,7 @@ impl Context {
 
     /// Makes `change` at `place` for `author`. It is repeated as [`Locks::change`] describes, and fails as [`Client::mutate`] does.
     pub(crate) async fn change(&self, author: Author, place: &Place, change: Change) -> Result<Mutated, Error> {
-        let (attributes, times) = change.update.stamp();
+        let ((attributes, times), actor) = (change.update.stamp(), change.actor);
         let edit = &Edit {
             base: place.base,
             path: place.path.clone(),
@@ -305,23 +310,19 @@ impl Context {
         };
         if let Some(whiteout) = change.whiteout {
             let rename = whiteout::Rename::new(edit, whiteout.stamp().0, times);
-            return Box::pin(rename.send(author, &self.locks, self.write_back.as_deref())).await;
+            let sending = Box::pin(rename.send(author, &self.locks, self.write_back.as_deref()));
+            return for_actors(Vec::from_iter(actor), sending).await;
         }
-        let attempt = |clients: Clients| async move { clients.names.mutate(edit.clone(), Some(times)).await };
+        let attempt = |clients: Clients| async move {
+            for_actors(Vec::from_iter(actor), clients.names.mutate(edit.clone(), Some(times))).await
+        };
         let Some(write_back) = &self.write_back else {
             return self.locks.change(&[author], attempt).await;
         };
-        let is_audited = matches!(
-            edit.action,
-            EditAction::Remove | EditAction::MoveToTrash | EditAction::Rename { .. }
-        );
-        let user = match is_audited {
-            true => Some(self.owners.describe(author.user()).await),
-            false => None,
-        };
+        let user = OptionFuture::from(actor.map(|actor| self.owners.describe(actor.uid))).await;
         let path_of = |directory| self.probable_directories(directory);
         if let Some(answer) = write_back
-            .queue_edit(author, (edit, times), user.as_deref(), &path_of)
+            .queue_edit(author, (edit, times), user.as_deref().zip(actor), &path_of)
             .await?
         {
             return Ok(answer);

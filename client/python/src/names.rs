@@ -107,10 +107,10 @@ impl Names {
         })
     }
 
-    /// Removes an empty directory. `ino` protects a file that has just taken its place.
+    /// Moves an empty directory to the trash. `ino` protects a file that has just taken its place.
     fn rmdir(&self, path: Path, ino: u64) -> PyResult<Call> {
         let options = Precondition::Inode(Ino(ino)).into();
-        self.call(|client| async move { client.at(Ino::ROOT).delete(&path.0, options).await })
+        self.call(|client| async move { client.at(Ino::ROOT).move_to_trash(&path.0, options).await })
     }
 
     fn rmtree(&self, path: Path, trash: bool) -> PyResult<Call> {

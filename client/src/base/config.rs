@@ -71,6 +71,8 @@ pub struct Config {
     /// The permission bits that new files, directories and copies do not get, unless you choose their mode or a default ACL applies.
     /// The default is `0o022`.
     pub umask: u32,
+    /// Whether files that this client replaces or truncates are deleted permanently, where its key may bypass the trash.
+    pub bypasses_trash: bool,
     /// Where to keep the data that is read, so that it crosses the network only once.
     pub disk_cache: Option<DiskCacheConfig>,
     /// The file that [`Self::key`] was read from, if that is known.
@@ -224,6 +226,7 @@ impl Config {
             tls: ClientTls::Auto,
             is_recovery_tool: false,
             umask: gabion_protocol::permissions::USUAL_UMASK,
+            bypasses_trash: false,
             disk_cache: None,
             key_file: None,
         }

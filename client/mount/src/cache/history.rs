@@ -12,8 +12,11 @@ use parking_lot::Mutex;
 use crate::posix::nodes::{Node, ROOT};
 use crate::posix::times::{SeenTimes, Times};
 
-/// A file that is removed sooner than this after it was made is taken for a lock or a temporary file.
+/// For how long a file that this mount has made counts as new.
 const YOUNG: Duration = Duration::from_secs(60);
+/// For how long a thread's id is trusted not to be reused.
+const THREAD_LIFETIME: Duration = Duration::from_secs(10);
+const THREADS_MAX: NonZeroUsize = NonZeroUsize::new(256).unwrap();
 
 /// Where a name led last. A command that relies on it carries it as a precondition.
 #[derive(Debug, Clone, Copy)]
@@ -33,6 +36,8 @@ pub(crate) struct History {
     /// The generation to which the kernel's pages of a closed file belong.
     pages: Mutex<LruCache<Node, u32>>,
     times: Mutex<LruCache<Node, SeenTimes>>,
+    /// The process of each thread that has recently removed or renamed something, and when that was looked up.
+    processes: Mutex<LruCache<u32, (u32, Instant)>>,
 }
 
 impl History {
@@ -44,7 +49,19 @@ impl History {
             births: Mutex::new(LruCache::new(capacity)),
             pages: Mutex::new(LruCache::new(capacity)),
             times: Mutex::new(LruCache::new(capacity)),
+            processes: Mutex::new(LruCache::new(THREADS_MAX)),
         }
+    }
+
+    /// Returns the process of `thread`. Unless that is known, `find` looks it up.
+    pub(crate) async fn process_of(&self, thread: u32, find: impl Future<Output = u32>) -> u32 {
+        let known = self.processes.lock().get(&thread).copied();
+        if let Some((process, _)) = known.filter(|(_, found)| found.elapsed() < THREAD_LIFETIME) {
+            return process;
+        }
+        let process = find.await;
+        self.processes.lock().put(thread, (process, Instant::now()));
+        process
     }
 
     /// Records that this mount has created `node`.

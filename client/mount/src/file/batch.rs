@@ -5,9 +5,10 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
+use futures_util::future::OptionFuture;
 use gabion_client::buffered::WriteBuffer;
-use gabion_client::{AttributeChange, Error, File, Ino};
-use gabion_protocol::messages::master::{Allocation, FileTime};
+use gabion_client::{AttributeChange, Error, File, Ino, for_actors, on_behalf_of};
+use gabion_protocol::messages::master::{Actor, Allocation, FileTime};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::changes::{Changes, Stored};
@@ -198,11 +199,23 @@ impl Batch {
             times,
             ends_draft: self.ends_draft,
         };
+        // The trash records who has truncated a file to nothing.
+        let author = self.authors.first().filter(|_| cut == Some(0));
+        let actor = author.map(|author| Actor {
+            uid: author.user(),
+            process: 0,
+        });
+        let user = OptionFuture::from(actor.map(|actor| context.owners.describe(actor.uid))).await;
+        let by = user.as_deref().zip(actor);
         let attempt = |clients: Clients| {
             let (changes, file, turn, allocation) = (&changes, file(&clients), turn.clone(), self.allocation);
             async move {
                 let Some(allocation) = allocation else {
-                    return changes.store(file, turn).await;
+                    let storing = Box::pin(changes.store(file, turn));
+                    return match by {
+                        Some((user, actor)) => on_behalf_of(user, for_actors(vec![actor], storing)).await,
+                        None => storing.await,
+                    };
                 };
                 turn.await?;
                 let allocating = changes.allocate(&clients.names, allocation);
@@ -217,7 +230,7 @@ impl Batch {
             && let Some(write) = SmallWrite::new(&changes)
         {
             turn.clone().await?;
-            if let Some(file) = write_back.queue_write(&self.authors, &write).await? {
+            if let Some(file) = write_back.queue_write(&self.authors, &write, by).await? {
                 return Ok(Stored::Ranges(file));
             }
         }

@@ -38,7 +38,7 @@ impl Filesystem {
             from: source.path.clone(),
             replace: replaces,
         };
-        let directories = [from.0, to.0];
+        let (directories, actor) = ([from.0, to.0], self.actor(caller).await);
         let mut leaving = self.prepare_move(from, &source).await?;
         let is_sticky = self.is_sticky_for(caller, from.0).await?;
         let mut replaced = self.context.history.take_name(to.0, to.1).map(|guess| guess.ino);
@@ -47,6 +47,7 @@ impl Filesystem {
             let attempt = async {
                 let mut change = Change::new(action.clone());
                 change.whiteout.clone_from(&whiteout);
+                change.actor = Some(actor);
                 if is_sticky {
                     self.check_sticky(caller, from, leaving).await?;
                     change.update.changes.push(AttributeChange::RequireInode(leaving));
@@ -216,6 +217,7 @@ impl Filesystem {
         let file = node.and_then(|node| self.files.get(node));
         change.precondition = Some(replaced.map_or(Precondition::Absent, Precondition::Inode));
         change.keep_open = file.is_some();
+        self.flush_for_trash(file.as_ref()).await;
         let moved = self.change_entries(author, directories, target, change).await?;
         node.inspect(|node| self.context.cache.outdate(*node));
         if let Some(file) = file.filter(|_| moved.is_kept_open) {

@@ -62,7 +62,7 @@ pub(crate) struct Arguments {
     /// Size limit for --disk-cache [env: GABION_DISK_CACHE_SIZE]
     #[arg(long, value_name = "SIZE", requires = "disk_cache")]
     disk_cache_size: Option<Size>,
-    /// Delete files permanently instead of moving them to the trash
+    /// Delete removed, replaced and truncated files permanently instead of moving them to the trash
     #[arg(long)]
     now: bool,
     /// Apply file locks only within this mount, not across machines

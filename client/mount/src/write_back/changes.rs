@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use gabion_client::{AttributeFilter, Error, ErrorCode, FsPath, Ino, Metadata, Precondition, QueuedChange};
 use gabion_protocol::limits::LIST_PAGE_MAX;
-use gabion_protocol::messages::master::{Edit, EditAction, FileTime, Mutated, MutationTimes};
+use gabion_protocol::messages::master::{Actor, Edit, EditAction, FileTime, Mutated, MutationTimes};
 use gabion_protocol::process::{wall_ms, write_time_us};
 
 use super::prediction::{Demand, Obstacle, SmallWrite, plain};
@@ -32,23 +32,23 @@ pub(crate) struct DirectChange<'a> {
 }
 
 impl WriteBack {
-    /// Queues `edit` and returns the masters' future answer, or returns `None` if it must be sent directly. `user` is for the audit
-    /// trail. `path_of` returns the directories that probably lead to a directory, from the top down.
+    /// Queues `edit` and returns the masters' future answer, or returns `None` if it must be sent directly. `by` is for the audit
+    /// trail and the trash. `path_of` returns the directories that probably lead to a directory, from the top down.
     pub(crate) async fn queue_edit(
         &self,
         author: Author,
         (edit, times): (&Edit, MutationTimes),
-        user: Option<&str>,
+        by: Option<(&str, Actor)>,
         path_of: &(dyn Fn(Ino) -> Option<Vec<Ino>> + Sync),
     ) -> Result<Option<Mutated>, Error> {
         let change = |_: &Tree| Ok(plain(edit.clone(), times));
-        let queued = self.queue(&[author], &change, user, path_of).await?;
+        let queued = self.queue(&[author], &change, by, path_of).await?;
         let (None, Some(removed)) = (&queued, removed_by(edit)) else {
             return Ok(queued);
         };
         // A direct removal must follow the queued changes of its file. If those stall, it has to join them.
         match self.sync(Some(removed)).await {
-            Err(error) if error.code() == ErrorCode::NoSpace => self.queue(&[author], &change, user, path_of).await,
+            Err(error) if error.code() == ErrorCode::NoSpace => self.queue(&[author], &change, by, path_of).await,
             stored => stored.map(|()| None),
         }
     }
@@ -65,9 +65,10 @@ impl WriteBack {
         &self,
         authors: &[Author],
         write: &SmallWrite<'_>,
+        by: Option<(&str, Actor)>,
     ) -> Result<Option<Metadata>, Error> {
         let change = |tree: &Tree| write.to_change(tree, write_time_us());
-        let queued = self.queue(authors, &change, None, &|_| None).await?;
+        let queued = self.queue(authors, &change, by, &|_| None).await?;
         Ok(queued.and_then(|answer| answer.entry))
     }
 
@@ -75,7 +76,7 @@ impl WriteBack {
         &self,
         authors: &[Author],
         change: &(dyn Fn(&Tree) -> Result<QueuedChange, Obstacle> + Sync),
-        user: Option<&str>,
+        by: Option<(&str, Actor)>,
         path_of: &(dyn Fn(Ino) -> Option<Vec<Ino>> + Sync),
     ) -> Result<Option<Mutated>, Error> {
         let mut asked = Vec::new();
@@ -84,7 +85,7 @@ impl WriteBack {
             let obstacle = {
                 let state = &mut *self.state.lock();
                 state.check()?;
-                match self.attempt(state, change, user) {
+                match self.attempt(state, change, by) {
                     Ok(answer) => return Ok(Some(answer)),
                     Err(obstacle) => obstacle,
                 }
@@ -121,7 +122,7 @@ impl WriteBack {
         &self,
         state: &mut State,
         change: &dyn Fn(&Tree) -> Result<QueuedChange, Obstacle>,
-        user: Option<&str>,
+        by: Option<(&str, Actor)>,
     ) -> Result<Mutated, Obstacle> {
         let is_stalled = state.lacks_space() || state.tree.is_stalled();
         // A full tree is emptied only after the queue, and removals must not wait for a stalled one.
@@ -180,9 +181,10 @@ impl WriteBack {
             _ => None,
         };
         let (answer, touched) = state.tree.apply(&mut change.mutation, root);
+        change.actor = by.map(|(_, actor)| actor);
         let item = Item {
             change,
-            user: user.map(str::to_owned),
+            user: by.map(|(user, _)| user.to_owned()),
             path,
             queued: now,
             added_before,

@@ -140,6 +140,7 @@ pub(super) fn plain(edit: Edit, times: MutationTimes) -> QueuedChange {
     QueuedChange {
         mutation: QueuedMutation { mutation, new },
         content: None,
+        actor: None,
     }
 }
 

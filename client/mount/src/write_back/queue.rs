@@ -184,8 +184,8 @@ impl Queue {
         }
     }
 
-    /// Moves the permanent removals of files to the front, and drops the other changes of those files. Returns whether there were
-    /// any. The masters must have applied none of the queue.
+    /// Moves the removals of files to the front, and drops the other changes of those files, for which there is no space. Returns
+    /// whether there were any. The masters must have applied none of the queue.
     pub(super) fn advance_removals(&mut self) -> bool {
         let Some((queued, added_before)) = self.oldest().map(|oldest| (oldest.queued, oldest.added_before)) else {
             return false;
@@ -197,7 +197,7 @@ impl Queue {
                     .iter()
                     .any(|other| other.touched.contains(file) && other.changes_links_of(*file))
             };
-            let deleted = item.unlinked.filter(|_| item.edit().action == EditAction::Remove);
+            let deleted = item.unlinked.filter(|_| removed_by(item.edit()).is_some());
             match deleted.filter(had_one_name) {
                 Some(file) => {
                     removals.extend(overtake(&mut earlier, item, file));
@@ -241,7 +241,7 @@ fn overtake(earlier: &mut VecDeque<Item>, mut removal: Item, file: Ino) -> Optio
         };
         stored_at.get_or_insert_with(|| (*from_base, from.clone()));
         // A file that the rename has replaced must still be removed.
-        edit.action = EditAction::Remove;
+        edit.action = removal.edit().action.clone();
         edit.options.attributes.changes.clear();
         matches!(edit.options.precondition, Some(Precondition::Inode(_)))
     });

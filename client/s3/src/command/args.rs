@@ -75,7 +75,7 @@ pub(crate) struct Serve {
     /// Total memory limit for all connections and transfers
     #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = memory_size)]
     pub(crate) memory: Size,
-    /// Delete objects permanently instead of moving them to the trash
+    /// Delete removed and replaced objects permanently instead of moving them to the trash
     #[arg(long)]
     pub(crate) now: bool,
     /// How long a client may stall before it is disconnected

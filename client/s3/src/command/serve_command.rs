@@ -49,6 +49,7 @@ pub(crate) async fn run(common: &Common, serve: Serve, stop: BoxFuture<'_, io::R
     let budget = Budget::new(serve.memory.0, process::raise_file_limit(), tls_bytes);
     let mut config = common.config()?;
     config.memory_bytes_max = budget.client_bytes;
+    config.bypasses_trash = serve.now;
     let cannot_listen = |error| cannot_listen(&serve.listen, &error);
     let listener = TcpListener::bind(&serve.listen).await.map_err(cannot_listen)?;
     let address = listener.local_addr().map_err(cannot_listen)?;

@@ -44,7 +44,7 @@ use command_batcher::CommandBatches;
 use endpoint::Endpoint;
 pub(crate) use in_doubt::outcome_unknown;
 use in_doubt::{InDoubt, is_seen};
-pub use on_behalf::on_behalf_of;
+pub use on_behalf::{for_actors, on_behalf_of};
 use one_cluster::{ClusterCheck, is_change, survey_timeout};
 use session::Sessions;
 pub(crate) use session::{CommandPermit, Session};
@@ -70,6 +70,7 @@ pub(crate) struct Masters {
     /// Whether commands are forbidden to follow symlinks.
     pub(crate) refuses_symlinks: bool,
     umask: u32,
+    bypasses_trash: bool,
     sessions: Sessions,
     /// For records that chunkservers carry to the masters: such a permit is held while chunks are requested, which
     /// takes commands of the other session. In one session these would wait for permits that wait for them.
@@ -158,7 +159,12 @@ fn session_expired() -> WireError {
 }
 
 impl Masters {
-    pub(crate) fn new(addresses: &[String], dialer: Dialer, wait: Duration, umask: u32) -> Arc<Self> {
+    pub(crate) fn new(
+        addresses: &[String],
+        dialer: Dialer,
+        wait: Duration,
+        (umask, bypasses_trash): (u32, bool),
+    ) -> Arc<Self> {
         let mut fleet = MasterList::default();
         for address in addresses {
             fleet.position(address);
@@ -170,7 +176,7 @@ impl Masters {
             dialer,
             wait,
             None,
-            (false, umask),
+            (false, umask, bypasses_trash),
         )
     }
 
@@ -184,7 +190,7 @@ impl Masters {
             self.dialer.clone(),
             self.wait,
             Some(holder),
-            (self.refuses_symlinks, self.umask),
+            (self.refuses_symlinks, self.umask, self.bypasses_trash),
         )
     }
 
@@ -198,7 +204,7 @@ impl Masters {
             self.dialer.clone(),
             self.wait,
             self.holder,
-            (true, self.umask),
+            (true, self.umask, self.bypasses_trash),
         )
     }
 
@@ -215,7 +221,7 @@ impl Masters {
             self.dialer.clone(),
             wait,
             None,
-            (self.refuses_symlinks, self.umask),
+            (self.refuses_symlinks, self.umask, self.bypasses_trash),
         )
     }
 
@@ -226,7 +232,7 @@ impl Masters {
         dialer: Dialer,
         wait: Duration,
         holder: Option<HolderId>,
-        (refuses_symlinks, umask): (bool, u32),
+        (refuses_symlinks, umask, bypasses_trash): (bool, u32, bool),
     ) -> Arc<Self> {
         Arc::new_cyclic(|me| Self {
             dialer,
@@ -234,6 +240,7 @@ impl Masters {
             holder,
             refuses_symlinks,
             umask,
+            bypasses_trash,
             fleet: Mutex::new(fleet),
             check,
             leases,
@@ -263,7 +270,9 @@ impl Masters {
 
     /// Adds the user and the fields that apply to `command`.
     fn with_fields(&self, command: SessionCommand) -> CommandCall {
-        let user = on_behalf::user_for(&command.op);
+        let may_destroy = on_behalf::may_destroy(&command.op);
+        let user = may_destroy.then(on_behalf::user).flatten();
+        let concerns_trash = may_destroy && self.is_upgraded();
         // Only a mount sends mutations. Other programs may share a removed file between several clients.
         let keeps_open = !matches!(command.op, Op::Edit(_)) && command.op.edits().any(|edit| edit.options.keep_open);
         let states_umask = self.umask != USUAL_UMASK && self.is_upgraded();
@@ -271,6 +280,12 @@ impl Masters {
             .umask(states_umask.then_some(self.umask))
             .no_symlinks(self.refuses_symlinks)
             .claims(keeps_open)
+            .actors(if concerns_trash {
+                on_behalf::actors()
+            } else {
+                Vec::new()
+            })
+            .bypasses_trash(concerns_trash && self.bypasses_trash)
             .verbatim(verbatim::applies());
         CommandCall { command, user, fields }
     }

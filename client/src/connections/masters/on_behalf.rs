@@ -1,12 +1,13 @@
-//! The user that commands name for the audit trail, and the commands that need one.
+//! The user that commands name for the audit trail and the trash, and the commands that need one.
 
 use gabion_protocol::limits::AUDIT_USER_BYTES_MAX;
-use gabion_protocol::messages::master::{Edit, EditAction, Op, Precondition, WriteBack};
+use gabion_protocol::messages::master::{Actor, Change, Edit, EditAction, Op, Precondition, WriteBack};
 use gabion_protocol::previous;
 use gabion_protocol::text::cut;
 
 tokio::task_local! {
     static USER: String;
+    static ACTORS: Vec<Actor>;
 }
 
 /// Runs `work`, and names `user` in the audit records of everything that it removes, renames, restores or replaces. A program
@@ -24,18 +25,29 @@ pub fn on_behalf_of<F: Future>(user: &str, work: F) -> impl Future<Output = F::O
     USER.scope(cut(user, AUDIT_USER_BYTES_MAX).to_owned(), work)
 }
 
-/// Returns the user that the current task acts for, if there is one and `op` may be audited.
-pub(super) fn user_for(op: &Op) -> Option<String> {
-    USER.try_with(|user| may_be_audited(op).then(|| user.clone())).ok()?
+/// Runs `work`, whose commands name the local program behind each of their mutations. The last one also stands for all further ones.
+pub fn for_actors<F: Future>(actors: Vec<Actor>, work: F) -> impl Future<Output = F::Output> {
+    ACTORS.scope(actors, work)
 }
 
-/// Returns whether `op` may remove, rename, restore or replace something.
-fn may_be_audited(op: &Op) -> bool {
+/// Returns the user that the current task acts for.
+pub(super) fn user() -> Option<String> {
+    USER.try_with(String::clone).ok()
+}
+
+/// Returns the programs that the current task acts for.
+pub(super) fn actors() -> Vec<Actor> {
+    ACTORS.try_with(Vec::clone).unwrap_or_default()
+}
+
+/// Returns whether `op` may remove, rename, restore, replace or truncate something.
+pub(super) fn may_destroy(op: &Op) -> bool {
     match op {
         Op::Restore { .. }
         | Op::EmptyTrash { .. }
         | Op::RemoveSnapshot { .. }
         | Op::WriteBack(WriteBack::Store { .. }) => true,
+        Op::ChangeFile(change) => matches!(change.what, Change::Truncate { length: 0 }),
         _ => op.edits().any(edit_may_be_audited) || previous::commands::may_be_audited(op),
     }
 }
@@ -53,13 +65,13 @@ fn edit_may_be_audited(edit: &Edit) -> bool {
         | EditAction::Version(_) => true,
         EditAction::CreateFile { options, .. } => options.replace && may_exist,
         EditAction::Copy { replace, .. } | EditAction::Link { replace, .. } => *replace && may_exist,
+        EditAction::Write(write) => write.length.is_some(),
         // Only the upload knows whether its commit replaces a file.
         EditAction::Commit { .. } | EditAction::Compose { .. } | EditAction::CopyRange(_) => may_exist,
         EditAction::Update
         | EditAction::UpdateTarget
         | EditAction::Mkdir { .. }
         | EditAction::Symlink { .. }
-        | EditAction::Write(_)
         | EditAction::KeepOpen
         | EditAction::Release
         | EditAction::HardLink { .. }

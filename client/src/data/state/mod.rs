@@ -63,7 +63,12 @@ pub(crate) struct ClientState {
 impl ClientState {
     /// Creates the state of a client that identifies itself as `dialer` does. Nothing is sent yet.
     pub(crate) fn new(config: Config, dialer: Dialer) -> Self {
-        let masters = Masters::new(&config.masters, dialer, config.wait, config.umask);
+        let masters = Masters::new(
+            &config.masters,
+            dialer,
+            config.wait,
+            (config.umask, config.bypasses_trash),
+        );
         let memory = Memory::new(config.memory_bytes_max);
         let disk_cache = config.disk_cache.clone().map(DiskCache::new).map(Arc::new);
         Self::with(config, masters, memory, PathMonitor::default(), disk_cache)

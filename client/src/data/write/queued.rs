@@ -5,12 +5,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, OptionFuture, try_join_all};
 use gabion_protocol::hint::Origin;
-use gabion_protocol::messages::master::{EditAction, Op, QueuedMutation, SealedChunk, WriteBack};
+use gabion_protocol::messages::master::{Actor, EditAction, Op, QueuedMutation, SealedChunk, WriteBack};
 use gabion_protocol::{ErrorCode, WireError};
 
 use super::chunk_pool::write_small_chunk;
 use super::target::packets_of;
 use crate::Error;
+use crate::connections::masters::for_actors;
 use crate::data::state::ClientState;
 
 /// A change in the queue of a mount.
@@ -20,6 +21,21 @@ pub struct QueuedChange {
     pub mutation: QueuedMutation,
     /// The bytes of that chunk, at most [`gabion_protocol::limits::SMALL_CHUNK_BYTES`], and the hint to store with them.
     pub content: Option<(Bytes, Origin)>,
+    /// The program that has made the change, if the change may put something into the trash.
+    pub actor: Option<Actor>,
+}
+
+/// Returns the actor of each change, up to the last one that differs from its predecessor. A change without one repeats another.
+fn actors_of(changes: &[QueuedChange]) -> Vec<Actor> {
+    let Some(mut last) = changes.iter().find_map(|change| change.actor) else {
+        return Vec::new();
+    };
+    let mut actors = Vec::from_iter(changes.iter().map(|change| {
+        last = change.actor.unwrap_or(last);
+        last
+    }));
+    actors.truncate(actors.iter().rposition(|actor| *actor != last).map_or(1, |at| at + 2));
+    actors
 }
 
 /// Stores `changes`, which follow the `first` ones of the holder that `client` is fenced by.
@@ -64,7 +80,8 @@ pub(crate) fn store_queued<'a>(
             }
         }
         let store = Op::WriteBack(WriteBack::Store { first, mutations });
-        client.masters.command_in(&session, store).await.map_err(start_afresh)?;
+        let storing = for_actors(actors_of(changes), client.masters.command_in(&session, store));
+        storing.await.map_err(start_afresh)?;
         chunks.iter().flatten().for_each(|(item, _)| item.pool.count_used());
         Ok(())
     })
