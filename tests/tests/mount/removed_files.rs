@@ -189,7 +189,6 @@ fn only_the_machine_that_has_removed_an_open_file_can_still_write_to_it() {
     let cluster = Cluster::borrowed();
     let mounts = [(); 2].map(|()| Mount::start(&cluster, &["--cache", "1h"]));
     let [mut remover, mut writer] = mounts.each_ref().map(Mount::program);
-    // Only the first of these removals goes to the trash.
     for (flags, removal) in [
         ("O_RDONLY", "unlink('f')"),
         ("O_RDWR", "unlink('f')"),

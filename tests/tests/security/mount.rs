@@ -69,7 +69,7 @@ fn the_mount_of_a_key_that_may_only_write_removes_files_into_the_trash() {
     ann.may(&cluster, "trash restore /teams/a/m/one");
     assert_eq!(ann.may(&cluster, "cat /teams/a/m/one"), "a\nb\n");
 
-    // One batch cannot move the same path to the trash twice.
+    // One batch moves the same path to the trash several times.
     let queued = mount(&cluster, &ann, &["--write-back", "/teams/a"]);
     queued.run("mkdir d; cd d; for n in 1 2 3 4; do echo $n > f; rm f; done; echo last > f; sync f");
     assert_eq!(ann.may(&cluster, "cat /teams/a/d/f"), "last\n");

@@ -34,7 +34,7 @@ pub(super) async fn form_with_one_master<const CHUNKSERVERS: usize>(settings: &[
     form_from(one_master(), settings).await
 }
 
-pub(super) fn one_master() -> Shape {
+pub(crate) fn one_master() -> Shape {
     let mut shape = Shape {
         masters: 1,
         ..Shape::default()
@@ -43,7 +43,7 @@ pub(super) fn one_master() -> Shape {
     shape
 }
 
-pub(super) async fn form_from<const CHUNKSERVERS: usize>(mut shape: Shape, settings: &[&str]) -> [Host; CHUNKSERVERS] {
+pub(crate) async fn form_from<const CHUNKSERVERS: usize>(mut shape: Shape, settings: &[&str]) -> [Host; CHUNKSERVERS] {
     shape.chunkservers = CHUNKSERVERS as u64;
     shape.master_settings.extend(settings.iter().map(ToString::to_string));
     cluster::form(shape).await;
