@@ -61,8 +61,6 @@ struct State {
     has_edited: bool,
     /// Whether it has written at an offset.
     has_overwritten: bool,
-    /// Whether a descriptor of it was closed, and nothing was written since.
-    is_closed: bool,
     /// Whether closing one of its descriptors has ended a draft.
     has_ended_draft: bool,
     /// The error of a refused write, if the handle keeps failing after it.
@@ -110,7 +108,6 @@ impl Handle {
                 appends: is_direct,
                 has_edited: false,
                 has_overwritten: false,
-                is_closed: false,
                 has_ended_draft: false,
                 refusal: None,
                 reported: losses,
@@ -301,27 +298,12 @@ impl Handle {
             false => (self.file.close().await).map(|is_ended| self.state.lock().has_ended_draft |= is_ended),
         };
         self.update_journal();
-        self.set_closed(true);
         let has_edited = self.state.lock().has_edited;
         match flushed.and_then(|()| self.file.check(self.ignored_losses(|_| self.losses_before)?)) {
             // Only someone else's truncation has failed. A write through any handle could have come from a memory map of this one.
             Err(Errno::ESTALE) if !has_edited && !self.file.is_written() => Ok(()),
             Ok(()) if self.flags.bits() & REPORTED_LOSS != 0 => Err(Errno::EIO),
             closed => closed,
-        }
-    }
-
-    /// Records that a program still has a descriptor of this handle.
-    pub(crate) fn mark_in_use(&self) {
-        self.set_closed(false);
-    }
-
-    fn set_closed(&self, is_closed: bool) {
-        let mut state = self.state.lock();
-        match (std::mem::replace(&mut state.is_closed, is_closed), is_closed) {
-            (false, true) => self.file.handles.change(|counts| counts.closed += 1),
-            (true, false) => self.file.handles.change(|counts| counts.closed -= 1),
-            _ => {}
         }
     }
 
@@ -407,7 +389,7 @@ impl Handle {
             appends: state.appends,
             has_edited: state.has_edited,
             has_overwritten: state.has_overwritten,
-            is_closed: state.is_closed,
+            is_closed: false,
             refusal: state.refusal.map(|errno| errno as i32),
             reported: state.reported,
             reported_by_sync: state.reported_by_sync,
@@ -429,12 +411,10 @@ impl Handle {
         });
         handle.flags |= OFlag::from_bits_retain(saved.flags & REPORTED_LOSS);
         handle.losses_before = parked.losses_before;
-        handle.set_closed(parked.is_closed);
         *handle.state.get_mut() = State {
             appends: parked.appends,
             has_edited: parked.has_edited,
             has_overwritten: parked.has_overwritten,
-            is_closed: parked.is_closed,
             refusal: parked.refusal.map(Errno::from_raw),
             reported: parked.reported,
             reported_by_sync: parked.reported_by_sync,
@@ -455,7 +435,6 @@ impl Drop for Handle {
             counts.readers -= usize::from(self.may_read);
             counts.writers -= usize::from(self.may_write);
             counts.mappable -= usize::from(self.may_read && self.may_write);
-            counts.closed -= usize::from(self.state.get_mut().is_closed);
         });
         if self.may_write {
             // A memory map is written after the last `close`.

@@ -307,7 +307,6 @@ impl AsyncFilesystem for Requests {
         let (mut rest, mut is_append) = (Bytes::from_owner(data), false);
         if !how.contains(WriteFlags::FUSE_WRITE_CACHE) {
             let (range, thread) = (offset..offset + rest.len() as u64, caller(request).thread);
-            handle.mark_in_use();
             handle.file.end_turn(thread);
             is_append = handle.is_append(range, flags.contains(OFlag::O_APPEND), thread).await;
         }

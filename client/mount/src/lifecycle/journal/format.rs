@@ -154,6 +154,7 @@ pub(crate) struct ParkedHandle {
     pub(crate) appends: bool,
     pub(crate) has_edited: bool,
     pub(crate) has_overwritten: bool,
+    /// Unused. The previous release reads it.
     pub(crate) is_closed: bool,
     pub(crate) refusal: Option<i32>,
     pub(crate) reported: u64,
