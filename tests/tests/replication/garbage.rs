@@ -10,7 +10,8 @@ use gabion_tests::{DEADLINE, MIB, content, until};
 use crate::common::{SHORT_LEASES, SHORT_TOKENS};
 
 fn plan() -> Plan {
-    Cluster::plan().master_tables(SHORT_TOKENS).master_tables(SHORT_LEASES)
+    let plan = Cluster::plan().master_tables("[cluster]\ntrash = \"0s\"\n");
+    plan.master_tables(SHORT_TOKENS).master_tables(SHORT_LEASES)
 }
 
 fn upload(cluster: &Cluster, path: &str, seed: u64, len: u64) -> Vec<u8> {

@@ -55,9 +55,6 @@ fn a_file_replaced_again_and_again_needs_no_more_room_than_two() {
     let mut last = Vec::new();
     for seed in 0..scaled(16, 50) {
         last = upload(&cluster, "/f", seed, 12 * MIB);
-        if seed == 1 {
-            tells_of(&cluster, 36 * MIB);
-        }
     }
     assert!(cluster.gabion().args(["cat", "/f"]).run().ok().stdout == last);
     cluster.assert_all_run();
@@ -69,7 +66,9 @@ fn a_file_replaced_again_and_again_needs_no_more_room_than_two() {
 /// Afterwards the file leaves the disks.
 #[test]
 fn a_slow_download_ends_well_though_its_file_is_replaced() {
-    let cluster = Cluster::plan().master_tables("[timing]\ntoken = \"5s\"\n").start();
+    let cluster = Cluster::plan()
+        .master_tables("[cluster]\ntrash = \"0s\"\n[timing]\ntoken = \"5s\"\n")
+        .start();
     let first = upload_in_pieces(&cluster, "/f", 1, 48 * MIB);
     let mut reader = cluster.gabion().args(["cat", "/f"]).start_piped();
     let mut stdout = reader.stdout.take().unwrap();

@@ -42,9 +42,10 @@ pub(crate) async fn form(shape: Shape) {
     for _ in 0..shape.chunkservers {
         add_chunkserver();
     }
-    ADMIN
-        .set(connect(client_config(Role::Operator, "director")).await)
-        .expect("a process forms one cluster");
+    let mut config = client_config(Role::Operator, "director");
+    // Scenarios replace files to produce garbage.
+    config.bypasses_trash = true;
+    ADMIN.set(connect(config).await).expect("a process forms one cluster");
     until("all servers serve", FORMING, async || {
         let Ok(status) = admin().operator().status().await else {
             return false;

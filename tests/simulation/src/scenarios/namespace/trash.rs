@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use gabion_client::{Entry, Error, TrashId, TrashRef};
+use gabion_client::{Client, Entry, Error, Role, TrashId, TrashRef};
 use gabion_state::TICK_ROWS_MAX;
 use tokio::time::{Instant, sleep};
 
@@ -88,17 +88,18 @@ pub(super) async fn an_emptied_trash_leaves_the_disks_though_the_leader_dies() {
     assert_clean().await;
 }
 
-/// Forms a cluster that has room for about 30 MiB of files.
-async fn form_small() {
+/// Forms a cluster that has room for about 30 MiB of files, and returns a client that uses the trash.
+async fn form_small() -> Client {
     let shape = cluster::Shape {
         disk_mib: 24,
         ..one_master()
     };
     form_from::<3>(shape, &["cluster.tls=off"]).await;
+    cluster::connect(cluster::client_config(Role::Operator, "team")).await
 }
 
-async fn store(name: &str, bytes: &[u8]) {
-    let stored = content::upload(&cluster::admin(), &path(name), bytes, 2 * MIB).await;
+async fn store(client: &Client, name: &str, bytes: &[u8]) {
+    let stored = content::upload(client, &path(name), bytes, 2 * MIB).await;
     stored.unwrap_or_else(|error| panic!("the trash has not made room for {name}: {}", error.report()));
 }
 
@@ -111,22 +112,22 @@ async fn is_in_trash(name: &str) -> bool {
 pub(super) async fn churn_never_fills_the_cluster() {
     let seconds = Order::from_environment().and_then(|order| order.case.fault_seconds);
     let (rounds, period) = seconds.map_or((24, 5), |seconds| (seconds / 60, 60));
-    form_small().await;
+    let client = &form_small().await;
     let (checkpoint, object) = (content::random(2 * MIB), content::random(20_000));
     for name in ["/teams/quiet/removed", "/teams/quiet/replaced", "/teams/quiet/replaced"] {
-        store(name, &checkpoint[..MIB / 4]).await;
+        store(client, name, &checkpoint[..MIB / 4]).await;
     }
     let expiry = Instant::now() + remove("/teams/quiet/removed").await - Duration::from_secs(60);
     let mut minutes = tokio::time::interval(Duration::from_secs(period));
     for round in 0..rounds {
         minutes.tick().await;
-        store("/teams/busy/checkpoint", &checkpoint).await;
-        store(&format!("/teams/busy/step-{round}"), &checkpoint).await;
+        store(client, "/teams/busy/checkpoint", &checkpoint).await;
+        store(client, &format!("/teams/busy/step-{round}"), &checkpoint).await;
         if let Some(old) = round.checked_sub(2) {
             remove(&format!("/teams/busy/step-{old}")).await;
         }
         for number in 0..8 {
-            store(&format!("/teams/busy/build/{}/{number}.o", number % 2), &object).await;
+            store(client, &format!("/teams/busy/build/{}/{number}.o", number % 2), &object).await;
         }
         remove("/teams/busy/build/0").await;
         for name in ["/teams/quiet/removed", "/teams/quiet/replaced"] {
@@ -155,11 +156,11 @@ pub(super) async fn churn_never_fills_the_cluster() {
 }
 
 pub(super) async fn a_full_cluster_gives_up_the_oldest_entries() {
-    form_small().await;
+    let client = &form_small().await;
     let bytes = content::random(4 * MIB);
     let names = Vec::from_iter((0..3).map(|number| format!("/removed-{number}")));
     for name in &names {
-        store(name, &bytes).await;
+        store(client, name, &bytes).await;
     }
     // They no longer count as temporary files then.
     sleep(Duration::from_secs(61)).await;
