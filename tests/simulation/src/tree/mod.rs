@@ -5,6 +5,7 @@
 //! | [`model`] | says what a call does in a plain directory, and which refusals the manual allows |
 //! | [`doors`] | makes a call through a mount, the gateway or the library |
 //! | [`state`] | compares the result of each call with the model |
+//! | [`restores`] | does the same for restores |
 //! | [`features`] | has one file for each feature, with its operations and promises |
 
 mod access;
@@ -13,6 +14,7 @@ mod feature;
 mod features;
 mod model;
 mod pairs;
+mod restores;
 mod site;
 mod space;
 mod state;

@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use gabion_client::Error;
 use rustix::io::Errno;
 
 use super::doors::mounted::{ONLY_CLOSE_FAILED, is_outage};
@@ -18,6 +17,7 @@ use super::model::image::{Image, SUPERUSER, ancestors};
 use super::pairs::Pairs;
 use super::site::{Site, must, top};
 use crate::known::{self, Breach, Facts};
+use crate::operators::upgrade;
 use crate::run::{self, Phase};
 use crate::workload::one_in;
 use crate::{cluster, faults};
@@ -28,6 +28,9 @@ const DRAIN: Duration = Duration::from_secs(3);
 /// Calls are short, so the seed's faults rarely hit one. After the faults, one of this many calls has its mount or gateway killed.
 const KILL_ONE_IN: u32 = 80;
 const KILLED: &str = "the door's process was killed";
+
+/// The fact that the upgrade was finished before the call began.
+pub(super) const UPGRADED: &str = "the upgrade is finished";
 
 /// A call that has ended.
 pub(super) struct Record {
@@ -137,7 +140,11 @@ impl Tree {
             door,
             user,
             incarnation,
-            facts: self.facts(call.facts()),
+            facts: self.facts(
+                call.facts()
+                    .into_iter()
+                    .chain((!upgrade::is_pending()).then_some(UPGRADED)),
+            ),
             queued: Vec::new(),
             is_synced: false,
         }
@@ -250,15 +257,20 @@ impl Tree {
     }
 
     /// Says whether the quota is in the way of changing `paths` from the state `found` to the `expected` one.
-    async fn quota_facts(&self, found: &Image, expected: &Image, paths: &[&str]) -> Facts {
+    pub(super) async fn quota_facts(&self, found: &Image, expected: &Image, paths: &[&str]) -> Facts {
         let quota = self.site.quota().await;
         tracing::info!(?quota, "tree: a call was refused");
         let exceeds = |bytes: u64, entries: usize| {
             quota.bytes_left().is_some_and(|left| left < bytes)
                 || quota.entries_left().is_some_and(|left| left < entries as u64)
         };
+        let counted = if upgrade::is_pending() {
+            Image::bytes
+        } else {
+            Image::distinct_bytes
+        };
         let (bytes, entries) = (
-            expected.bytes().saturating_sub(found.bytes()),
+            counted(expected).saturating_sub(counted(found)),
             expected.0.len().saturating_sub(found.0.len()),
         );
         // If the old content stays, all of the new content needs room, under each of its names.
@@ -275,34 +287,6 @@ impl Tree {
             exceeds(new_bytes, new.len() + archived).then_some("the old version does not fit the quota"),
         ];
         facts.into_iter().flatten().collect()
-    }
-
-    /// Checks the `result` of a procedure that should bring `path` into the `expected` state, and returns whether it has succeeded.
-    pub(super) async fn conclude_restore(&mut self, path: &str, expected: Image, result: Result<(), Error>) -> bool {
-        let (found, mut facts) = (self.site.observe().await, self.facts(["restore", "any change"]));
-        match &result {
-            Ok(()) => found.check(&expected, &facts),
-            Err(error) => {
-                // A restore removes a file before it brings the older one back, and sets the permissions last.
-                let (mut cleared, mut unfinished) = (self.image.clone(), expected.clone());
-                cleared.0.retain(|path, node| {
-                    node.content.is_none() || found.0.contains_key(path) || !expected.0.contains_key(path)
-                });
-                unfinished.0.values_mut().for_each(|node| node.permissions = None);
-                // It may run out of quota before it has removed the newer files.
-                let mut fullest = self.image.clone();
-                for (path, node) in &expected.0 {
-                    if fullest.0.get(path).is_none_or(|other| other.length() < node.length()) {
-                        fullest.0.insert(path.clone(), node.clone());
-                    }
-                }
-                facts.extend(self.quota_facts(&found, &fullest, &[path]).await);
-                exceptions::check(&facts, exceptions::errno(error), error);
-                found.check_among(&[cleared, unfinished], &facts);
-            }
-        }
-        self.image = found;
-        result.is_ok()
     }
 
     /// Returns to an earlier `image` from this step, as a failover or a restore of the masters does. The step's calls promise nothing.

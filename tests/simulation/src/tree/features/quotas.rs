@@ -10,6 +10,7 @@ use gabion_client::{ErrorCode, QuotaLimits, QuotaUse};
 
 use crate::faults::choose;
 use crate::known::{self, Breach};
+use crate::operators::upgrade;
 use crate::run;
 use crate::tree::feature::Feature;
 use crate::tree::site::{at, must};
@@ -57,7 +58,7 @@ impl Feature for Quotas {
             |limit: Option<u64>, before: u64, after: u64| after <= before || limit.is_none_or(|limit| after <= limit);
         let [old, new] = [before, after].map(|image| image.0.len() as u64 - 1);
         assert!(
-            fits(self.0.bytes, before.bytes(), after.bytes()) && fits(self.0.entries, old, new),
+            fits(self.0.bytes, before.distinct_bytes(), after.distinct_bytes()) && fits(self.0.entries, old, new),
             "{call} has exceeded {:?}",
             self.0
         );
@@ -83,14 +84,26 @@ impl Quotas {
         assert_eq!(used.limits, self.0, "the tree has the wrong limits");
         // Old versions count too.
         if !tree.settings.contains("versions") {
-            let expected = (tree.image.bytes(), tree.image.0.len() as u64 - 1);
-            assert_eq!((used.bytes, used.entries), expected, "the tree has the wrong usage");
+            // Each name of a file counts until the first tick after the upgrade.
+            let (least, entries) = (tree.image.distinct_bytes(), tree.image.0.len() as u64 - 1);
+            let most = if tree.is_calm && !upgrade::is_pending() {
+                least
+            } else {
+                tree.image.bytes()
+            };
+            assert!(
+                [least, most].contains(&used.bytes) && used.entries == entries,
+                "the tree has {least} bytes and {entries} entries, but {used:?}"
+            );
         }
         used
     }
 
     /// Lets three writers compete for less room than they need.
     async fn compete(&mut self, tree: &Tree) {
+        // Only a quota counts a linked file once.
+        let (bytes, entries) = (Some(u64::MAX), None);
+        self.set(tree, QuotaLimits { bytes, entries }).await;
         let (used, room, limits_bytes) = (self.usage(tree).await, fastrand::u64(1..3), fastrand::bool());
         let limits = QuotaLimits {
             bytes: limits_bytes.then_some(used.bytes + room * RIVAL_BYTES),

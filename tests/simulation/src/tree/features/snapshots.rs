@@ -1,18 +1,14 @@
 //! An operator takes, restores and removes snapshots.
 //!
-//! A snapshot never changes. A restore brings back exactly its files and permissions, and lets nobody read more than before unless it warns.
+//! A snapshot never changes. All of it, or any entry, can be [restored](crate::tree::restores).
 
-use std::sync::Arc;
+use gabion_client::procedures::restore::{Choice, Options, Source};
 
-use gabion_client::procedures::restore::{self, Choice, Options, Source};
-use gabion_client::procedures::{Control, Event};
-use gabion_client::{Error, FsPath};
-use parking_lot::Mutex;
-
-use crate::known::{self, Breach};
+use crate::faults::choose;
 use crate::tree::feature::Feature;
-use crate::tree::model::image::{Image, ancestors};
-use crate::tree::site::{at, elsewhere, insist, must, top};
+use crate::tree::model::image::{Image, Node, ancestors, is_within};
+use crate::tree::restores::{self, Knows, Restore};
+use crate::tree::site::{at, elsewhere, must, top};
 use crate::tree::state::Tree;
 use crate::workload::{next_number, one_in};
 
@@ -82,46 +78,49 @@ impl Snapshot {
         }
     }
 
-    /// Returns the result of the restore, and its warnings.
-    async fn restore(&self, tree: &Tree, to: FsPath) -> (Result<(), Error>, String) {
-        tracing::info!(name = self.name, %to, "tree: restoring a snapshot");
-        let warnings = Arc::new(Mutex::new(String::new()));
-        let sink = Arc::clone(&warnings);
-        let control = Control::new().on_event(move |event| {
-            if let Event::Warning(warning) = event {
-                sink.lock().push_str(warning);
-            }
-        });
-        let options = Options::default().delete(true).to(to).permissions(Choice::Old);
-        let source = Source::Snapshot {
-            path: top(),
-            name: self.name.clone(),
-        };
-        let result = insist(async || {
-            let plan = restore::plan(&tree.site.admin, &source, &options, &control).await?;
-            plan.apply(&control).await?.outcome.into_result()
-        });
-        (result.await, warnings.lock().clone())
+    fn source(&self, path: &str) -> Source {
+        let (path, name) = (at(path), self.name.clone());
+        Source::Snapshot { path, name }
     }
 
     async fn restore_in_place(&self, tree: &mut Tree) {
-        let before = tree.image.clone();
-        let (result, warnings) = self.restore(tree, top()).await;
-        tree.conclude_restore("", self.image.clone(), result).await;
-        for file in before.0.keys().filter(|file| tree.image.is_wider(&before, file)) {
-            // A warning about one name of a file covers the others.
-            let mut causes = ancestors(file).chain(before.names(before.0[file].id).map(String::as_str));
-            if !causes.any(|path| warnings.contains(&format!("{} ", at(path)))) {
-                known::report(Breach::WiderAccess, &tree.facts(["restore a snapshot"]), file);
-            }
-        }
+        // The other names of a linked file may or may not change with it, so those are restored only with the whole tree.
+        let is_closed = |path: &&String| {
+            let has_no_links = |image: &Image| image.files(path).all(|(_, node)| image.names(node.id).count() == 1);
+            let is_linked_now = |(_, node): (_, &Node)| tree.image.names(node.id).count() > 1;
+            ancestors(path).all(|directory| tree.image.is_directory(directory))
+                && has_no_links(&self.image)
+                && has_no_links(&tree.image)
+                && !self.image.files(path).any(is_linked_now)
+        };
+        let part = fastrand::choice(Vec::from_iter(self.image.0.keys().filter(is_closed)));
+        let path = choose(&["", part.map_or("", String::as_str)]);
+        let mut expected = tree.image.clone();
+        expected.0.retain(|other, _| !is_within(other, path));
+        let has_moved_out = |node: &Node| expected.names(node.id).next().is_some();
+        let restored = Vec::from_iter(self.image.within(path).map(|(path, node)| match has_moved_out(node) {
+            true => (path.clone(), Node::new(node.content.clone(), node.permissions)),
+            false => (path.clone(), node.clone()),
+        }));
+        expected.0.extend(restored);
+        let restore = Restore {
+            source: self.source(path),
+            options: Options::default().delete(true),
+            path,
+            expected,
+            knows: Knows::Links,
+        };
+        restore.check(tree).await;
     }
 
     async fn restore_elsewhere(&self, tree: &Tree) {
         let (copy, facts) = (elsewhere(), tree.facts(["restore a snapshot elsewhere"]));
-        let (result, _) = self.restore(tree, copy.clone()).await;
+        let options = Options::default().to(copy.clone()).permissions(Choice::Old);
+        let result = restores::run(&tree.site.admin, &self.source(""), &options).await;
         result.expect("a snapshot can be restored to a plain directory");
-        tree.site.read(&copy).await.check(&self.image, &facts);
+        let found = tree.site.read(&copy).await;
+        found.check(&self.image, &facts);
+        found.check_links(&self.image, &facts);
         must(async || tree.site.admin.delete_all(&copy).await).await;
     }
 }

@@ -1,145 +1,247 @@
-//! A user removes a file or its directory, and wants the file back.
+//! Users make mistakes, and undo them.
 //!
-//! The trash or a version has it, whatever else is turned on. It returns with its permissions, and nobody new can read it.
+//! Whatever any call removes, replaces or truncates to nothing is in the trash or has a version, whatever else is turned on.
 
-use std::collections::BTreeSet;
+use std::time::Duration;
 
 use bytes::Bytes;
-use gabion_client::{ChangeOptions, Ino, TrashRef};
+use gabion_client::procedures::restore::{Choice, Options, Removals, Source};
+use gabion_client::{TrashEntry, TrashRef};
 
-use super::versions::SUSPENDED;
 use crate::known::{self, Breach};
 use crate::operators::upgrade;
 use crate::tree::doors::Door;
 use crate::tree::feature::Feature;
-use crate::tree::model::call::Action;
-use crate::tree::model::exceptions;
-use crate::tree::model::image::{Image, ancestors};
-use crate::tree::site::{at, elsewhere, insist, must};
-use crate::tree::state::{Record, Tree};
+use crate::tree::model::call::{Action, Call, new_content};
+use crate::tree::model::image::{Image, Node, ancestors};
+use crate::tree::restores::{self, Knows, Restore};
+use crate::tree::site::{at, elsewhere, must, top};
+use crate::tree::state::{Record, Tree, UPGRADED};
 use crate::workload::one_in;
 
+/// A pause after which a removal from a versioned directory counts as another operation.
+const BETWEEN_OPERATIONS: Duration = Duration::from_secs(2);
+
+/// The files that the next audit must find.
 #[derive(Default)]
-pub(super) struct Trash {
-    /// The files that were uploaded, and not written through a mount since. A mount need not move other files to the trash.
-    uploaded: BTreeSet<u64>,
-    /// The files that stay in the trash until the end.
-    left: Vec<(Ino, Bytes)>,
+pub(super) struct Trash(Vec<Lost>);
+
+struct Lost {
+    /// The call that has lost the file.
+    call: Call,
+    /// The file must be kept under one of these paths.
+    names: Vec<String>,
+    content: Bytes,
 }
 
 impl Feature for Trash {
     const NAME: &'static str = "the trash";
 
     async fn step(&mut self, tree: &mut Tree) {
-        let Some(file) = tree.image.any_file("") else { return };
+        self.audit(tree).await;
+        let Some((door, call)) = mistake(tree) else { return };
         let before = tree.image.clone();
-        let removed = ancestors(&file)
-            .next()
-            .filter(|parent| !parent.is_empty() && one_in(2))
-            .unwrap_or(&file);
-        let call = Action::Remove.at(removed);
-        let door = match tree.choose_door(&call) {
-            Some(Door::Mount(_)) if !self.uploaded.contains(&before.0[&file].id) => Door::Library,
-            door => door.unwrap_or(Door::Library),
-        };
-        let older = must(async || tree.site.team.trash_all().await).await.entries;
+        if tree.settings.contains("versions") && before.is_directory(&call.path) {
+            tokio::time::sleep(BETWEEN_OPERATIONS).await;
+        }
         if !tree.call_through(door, &call).await {
             return;
         }
-        tree.pairs.add_within(&before, &file, Self::NAME);
-        // While versioning is suspended, a removal may keep no version. An older one would pass for the file if both are empty.
-        let prefers_trash = tree.settings.contains(SUSPENDED) && before.content(&file).is_some_and(Bytes::is_empty);
-        if !prefers_trash && restore_version(tree, &file, &before).await {
+        let path = victim(&call).expect("a mistake loses something");
+        tree.pairs.add_within(&before, path, Self::NAME);
+        if one_in(4) {
             return;
         }
-        let mut entries = must(async || tree.site.team.trash_all().await).await.entries;
-        entries.retain(|entry| entry.path.holds(&at(&file)) && older.iter().all(|old| old.id != entry.id));
-        let Some(entry) = entries.pop() else {
-            if prefers_trash && restore_version(tree, &file, &before).await {
-                return;
-            }
-            return known::report(
-                Breach::Unrecoverable,
-                &tree.facts(["remove", "the trash has nothing"]),
-                call,
-            );
-        };
-        if entry.entry.is_directory() {
-            // The user asks for the file, and needs at least a hint at its directory. That needs the newest level.
-            if !upgrade::is_pending()
-                && let Err(error) = insist(async || tree.site.team.trash_entry(&TrashRef::Path(at(&file))).await).await
-                && !error
-                    .report()
-                    .replace(at(&file).as_str(), "")
-                    .contains(entry.path.as_str())
-            {
-                let facts = [
-                    "remove",
-                    "its directory is in the trash",
-                    exceptions::name(exceptions::errno(&error)),
-                ];
-                known::report(Breach::Unrecoverable, &tree.facts(facts), error);
-            }
-        } else if one_in(3) || !ancestors(&file).all(|directory| tree.image.is_directory(directory)) {
-            return self
-                .left
-                .extend(before.content(&file).map(|content| (entry.id.ino, content.clone())));
+        // The undo takes the file out of the trash, so no audit can find it there.
+        let record = tree.records.pop().expect("the call has a record");
+        if undo(tree, &record, path).await {
+            tree.records.push(Record {
+                has_succeeded: false,
+                ..record
+            });
+        } else {
+            tree.records.push(record);
         }
-        let result = insist(async || tree.site.team.restore(&TrashRef::Path(at(removed)), None).await).await;
-        tree.conclude_restore(removed, before, result.map(drop)).await;
     }
 
     fn notice(&mut self, _: &mut Tree, record: &Record) {
-        if let Some(node) = record.after.0.get(&record.call.path) {
-            if record.has_succeeded && record.facts.contains("upload") {
-                self.uploaded.insert(node.id);
-            } else if matches!(record.door, Door::Mount(_)) && record.facts.contains("write") {
-                self.uploaded.remove(&node.id);
-            }
+        let Record {
+            call, before, after, ..
+        } = record;
+        let is_protected = record.facts.contains(UPGRADED) || record.door == Door::Library && is_removal(call);
+        let Some(path) = victim(call).filter(|_| record.has_succeeded && is_protected) else {
+            return;
+        };
+        // A file that lives on under another name has lost nothing, and neither has an empty one that is truncated.
+        let is_lost = |node: &Node| match is_truncation(call) {
+            true => node.length() > 0,
+            false => after.names(node.id).next().is_none(),
+        };
+        for (_, node) in before.files(path).filter(|(_, node)| is_lost(node)) {
+            self.0.push(Lost {
+                call: call.clone(),
+                names: Vec::from_iter(before.names(node.id).cloned()),
+                content: node.content.clone().unwrap_or_default(),
+            });
         }
     }
 
     async fn check(&mut self, tree: &mut Tree) {
-        for (id, content) in &self.left {
-            let (admin, to) = (&tree.site.admin, elsewhere());
-            must(async || admin.restore(&TrashRef::Ino(*id), Some(&to)).await).await;
-            assert!(
-                must(async || admin.read(&to).await).await == content,
-                "file {id} has changed in the trash"
-            );
+        self.audit(tree).await;
+    }
+}
+
+impl Trash {
+    /// Restores everything in the tree's trash to another place, and checks that no file is missing there that has no version.
+    async fn audit(&mut self, tree: &Tree) {
+        let admin = &tree.site.admin;
+        for entry in entries(tree).await {
+            let (source, to) = (Source::Trash(TrashRef::Ino(entry.id.ino)), elsewhere());
+            let options = Options::default().to(to.clone()).permissions(Choice::Old);
+            let result = restores::run(admin, &source, &options).await;
+            result.unwrap_or_else(|error| panic!("{} cannot leave the trash: {}", entry.path, error.report()));
+            for (below, node) in tree.site.read(&to).await.files("") {
+                let path = format!("{}{below}", path_of(&entry));
+                self.0
+                    .retain(|lost| !(lost.names.contains(&path) && node.content.as_ref() == Some(&lost.content)));
+            }
+            must(async || admin.delete_all(&to).await).await;
+        }
+        self.0.retain(|lost| !tree.purged.contains(&lost.content));
+        for lost in std::mem::take(&mut self.0) {
+            if !lost.has_version(tree).await && must(async || admin.trash_losses(&top()).await).await.is_empty() {
+                let details = format!("{} has lost {} bytes", lost.call, lost.content.len());
+                known::report(Breach::Unrecoverable, &tree.facts(lost.call.facts()), details);
+            }
         }
     }
 }
 
-/// Restores the newest version of `file`. Returns false if that is not what the file was `before` its removal.
-async fn restore_version(tree: &mut Tree, file: &str, before: &Image) -> bool {
-    if !tree.settings.contains("versions") {
-        return false;
+impl Lost {
+    async fn has_version(&self, tree: &Tree) -> bool {
+        for name in self.names.iter().filter(|_| tree.settings.contains("versions")) {
+            for (path, version) in tree.site.versions(name).await {
+                let is_candidate = path == *name && version.is_old && !version.is_marker;
+                if is_candidate && tree.site.read_version(name, version.id()).await == self.content {
+                    return true;
+                }
+            }
+        }
+        false
     }
-    let versions = tree.site.versions(file).await;
-    let Some((_, newest)) = versions
-        .iter()
-        .find(|(path, version)| path == file && !version.is_marker)
-    else {
-        return false;
+}
+
+async fn entries(tree: &Tree) -> Vec<TrashEntry> {
+    must(async || tree.site.admin.trash_below(&[&top()]).await).await
+}
+
+/// Returns the path that `entry` had in the tree.
+fn path_of(entry: &TrashEntry) -> &str {
+    &entry.path.as_str()[top().as_str().len()..]
+}
+
+fn is_removal(call: &Call) -> bool {
+    matches!(call.action, Action::Remove)
+}
+
+fn is_truncation(call: &Call) -> bool {
+    matches!(call.action, Action::Rewrite(_) | Action::Truncate(0))
+}
+
+/// Returns the path whose entry `call` removes, replaces or empties, if there is one.
+fn victim(call: &Call) -> Option<&str> {
+    match &call.action {
+        Action::Remove | Action::Upload(_) | Action::Rewrite(_) | Action::Truncate(0) => Some(&call.path),
+        Action::Rename(to) => Some(to),
+        _ => None,
+    }
+}
+
+/// Chooses a call that loses a file, and its door.
+fn mistake(tree: &Tree) -> Option<(Door, Call)> {
+    let (image, file) = (&tree.image, tree.image.any_file("")?);
+    // A fault can stretch the removal of a tree so much that it counts as several operations.
+    let directory = ancestors(&file).next().filter(|parent| !parent.is_empty());
+    let directory = directory.filter(|_| tree.is_calm || !tree.settings.contains("versions"));
+    let call = match fastrand::u8(..if upgrade::is_pending() { 3 } else { 7 }) {
+        0 => Action::Remove.at(&file),
+        1 | 2 => Action::Remove.at(directory.unwrap_or(&file)),
+        3 => Action::Upload(new_content()).at(&file),
+        4 if image.0[&file].length() > 0 => Action::Rewrite(new_content()).at(&file),
+        5 if image.0[&file].length() > 0 => Action::Truncate(0).at(&file),
+        _ => {
+            let other = image
+                .any_file("")
+                .filter(|other| image.0[other].id != image.0[&file].id)?;
+            Action::Rename(file).at(&other)
+        }
     };
-    if Some(&tree.site.read_version(file, newest.id()).await) != before.content(file) {
-        return false;
+    let needs_library = upgrade::is_pending() || !tree.is_calm && image.is_directory(&call.path);
+    Some((
+        if needs_library {
+            Door::Library
+        } else {
+            tree.choose_door(&call)?
+        },
+        call,
+    ))
+}
+
+/// Brings back what the call of `record` has lost at `path`, and returns whether that has succeeded.
+async fn undo(
+    tree: &mut Tree,
+    Record {
+        call, before, facts, ..
+    }: &Record,
+    path: &str,
+) -> bool {
+    let (mut trashed, is_versioned) = (entries(tree).await, tree.settings.contains("versions"));
+    trashed.retain(|entry| split_version_position(entry.path.as_str()).is_none());
+    let source = match trashed.as_slice() {
+        _ if is_removal(call) && (is_versioned || trashed.len() > 1 || one_in(2)) => Source::Removals {
+            path: at(path),
+            which: Removals::Last,
+        },
+        [] if is_versioned => Source::Version {
+            path: at(path),
+            id: None,
+        },
+        _ => Source::Trash(TrashRef::Path(at(path))),
+    };
+    let mut expected = undone(&tree.image, before, path);
+    // The trash puts the old content back into a truncated file. A version becomes a new file, and the other names stay as they are.
+    if is_truncation(call) && matches!(source, Source::Trash(_)) {
+        let names = before.names(before.0[path].id);
+        expected
+            .0
+            .extend(names.map(|name| (name.clone(), before.0[name].clone())));
+    } else if is_truncation(call) {
+        let old = before.0[path].clone();
+        expected
+            .0
+            .insert(path.to_owned(), Node::new(old.content, old.permissions));
     }
-    let (mut expected, mut facts) = (tree.image.clone(), tree.facts(["restore a version"]));
-    expected.0.insert(file.to_owned(), before.0[file].clone());
-    for directory in ancestors(file).filter(|directory| !tree.image.is_directory(directory)) {
-        expected.0.insert(directory.to_owned(), before.0[directory].clone());
-        facts.insert("its directory was removed");
+    let restore = Restore {
+        source,
+        options: Options::default().parents(true),
+        path,
+        expected,
+        // Each version is a separate file, and so is each copy that went to the trash before the upgrade.
+        knows: if is_versioned || !facts.contains(UPGRADED) {
+            Knows::Permissions
+        } else {
+            Knows::Links
+        },
+    };
+    restore.check(tree).await
+}
+
+/// Returns the `present` tree with the entry at `path` as it was `before`.
+fn undone(present: &Image, before: &Image, path: &str) -> Image {
+    let mut image = present.clone();
+    let missing = ancestors(path).filter(|directory| !present.is_directory(directory));
+    for path in missing.chain(before.within(path).map(|(path, _)| path.as_str())) {
+        image.0.insert(path.to_owned(), before.0[path].clone());
     }
-    let (team, path) = (&tree.site.team, at(file));
-    let result = insist(async || {
-        team.restore_version(&path, newest.id(), &path, ChangeOptions::default())
-            .await
-    })
-    .await;
-    if tree.conclude_restore(file, expected, result.map(drop)).await && tree.image.is_wider(before, file) {
-        known::report(Breach::WiderAccess, &facts, file);
-    }
-    true
+    image
 }

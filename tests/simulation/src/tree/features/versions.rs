@@ -4,18 +4,20 @@
 //! the same bytes. A paged listing returns each version once and in order, even while others are added.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
+use gabion_client::procedures::restore::{Options, Source};
 use gabion_client::versions::{Governance, VersionChange, VersionId};
 use gabion_client::{ChangeOptions, Client, ErrorCode, Ino};
 
 use crate::known::{self, Breach};
 use crate::operators::upgrade;
-use crate::tree::doors::Door;
 use crate::tree::feature::Feature;
 use crate::tree::model::call::{Action, new_content};
 use crate::tree::model::image::Node;
-use crate::tree::site::{at, insist, must, top};
+use crate::tree::restores::{Knows, Restore};
+use crate::tree::site::{at, elsewhere, insist, must, top};
 use crate::tree::state::{Record, Tree};
 use crate::workload::{is_accepted, one_in, put};
 
@@ -54,6 +56,8 @@ impl Feature for Versions {
             self.audit(tree).await;
             change(tree, VersionChange::Suspend).await;
             tree.settings.insert(SUSPENDED);
+        } else if tree.is_calm && one_in(2) {
+            go_back(tree).await;
         } else {
             self.compete(tree).await;
         }
@@ -64,7 +68,6 @@ impl Feature for Versions {
         tree: &mut Tree,
         Record {
             call,
-            door,
             facts,
             before,
             after,
@@ -83,9 +86,8 @@ impl Feature for Versions {
             Action::Rename(to) => to,
             _ => return,
         };
-        // A draft counts as renamed if a mount removes one of its names.
-        let may_be_renamed = matches!((door, &call.action), (Door::Mount(_), Action::Remove));
-        let is_kept = |node: &Node| node.length() > 0 && !(may_be_renamed && before.names(node.id).count() > 1);
+        // Truncating an empty file changes nothing.
+        let is_kept = |node: &Node| node.length() > 0 || !matches!(call.action, Action::Rewrite(_));
         for (path, node) in before.files(replaced).filter(|(_, node)| is_kept(node)) {
             self.promised
                 .extend(node.content.clone().map(|content| (path.clone(), content)));
@@ -168,6 +170,28 @@ impl Versions {
             tracing::info!("tree: uploads have competed for a versioned file");
         }
     }
+}
+
+/// Makes some calls, and then restores the files to the time before them.
+async fn go_back(tree: &mut Tree) {
+    // No version records the present state of a file that a program still has open.
+    if tree.site.versions("").await.iter().any(|(_, version)| version.is_draft) {
+        return;
+    }
+    let (expected, admin, clock) = (tree.image.clone(), &tree.site.admin, elsewhere());
+    // The times of versions are those of the leader's clock, and have whole milliseconds.
+    tokio::time::sleep(Duration::from_millis(2)).await;
+    let at_ms = must(async || admin.create_dir(&clock).await).await.modified_ms;
+    tokio::time::sleep(Duration::from_millis(2)).await;
+    tree.work(fastrand::usize(1..6)).await;
+    let restore = Restore {
+        source: Source::Versions { path: top(), at_ms },
+        options: Options::default().delete(true),
+        path: "",
+        expected,
+        knows: Knows::Files,
+    };
+    restore.check(tree).await;
 }
 
 #[derive(Clone)]

@@ -109,6 +109,12 @@ impl Image {
         self.0.values().map(|node| node.length() as u64).sum()
     }
 
+    /// Returns the bytes that a quota counts: those of each file once.
+    pub(crate) fn distinct_bytes(&self) -> u64 {
+        let lengths = BTreeMap::from_iter(self.0.values().map(|node| (node.id, node.length() as u64)));
+        lengths.values().sum()
+    }
+
     pub(crate) fn any_file(&self, top: &str) -> Option<String> {
         fastrand::choice(Vec::from_iter(self.files(top))).map(|(path, _)| path.clone())
     }

@@ -1,0 +1,143 @@
+//! What every restore promises, whatever its source.
+//!
+//! One that succeeds gives the tree the entries, the content and the hard links of its source. It widens no permissions unless it is
+//! asked for the old ones. One that is refused changes nothing.
+
+use gabion_client::procedures::Control;
+use gabion_client::procedures::restore::{self, Choice, Options, Source};
+use gabion_client::{Client, Error, ErrorCode};
+
+use super::model::exceptions;
+use super::model::image::{Image, Node, Permissions, SUPERUSER, ancestors, is_within};
+use super::site::insist;
+use super::state::Tree;
+use crate::faults::choose;
+use crate::known::{self, Breach, Facts};
+
+/// A restore in place.
+pub(super) struct Restore<'a> {
+    pub(super) source: Source,
+    pub(super) options: Options,
+    /// The entry that is restored.
+    pub(super) path: &'a str,
+    /// The whole tree as it should be afterwards, with the old permissions.
+    pub(super) expected: Image,
+    pub(super) knows: Knows,
+}
+
+/// How much a source records.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Knows {
+    /// Only the paths and the content of files.
+    Files,
+    /// Also directories and permissions.
+    Permissions,
+    /// Also which names belong to the same file.
+    Links,
+}
+
+/// Plans and applies a restore, and repeats it after outages.
+pub(super) async fn run(client: &Client, source: &Source, options: &Options) -> Result<(), Error> {
+    tracing::info!(?source, ?options, "tree: a restore begins");
+    insist(async || {
+        let plan = restore::plan(client, source, options, &Control::new()).await?;
+        tracing::debug!(steps = ?Vec::from_iter(plan.steps().map(|step| (step.act, &step.path))), "tree: a restore is planned");
+        plan.apply(&Control::new()).await?.outcome.into_result()
+    })
+    .await
+}
+
+impl Restore<'_> {
+    /// Restores with a random choice of permissions, checks the result, and returns whether the restore has succeeded.
+    pub(super) async fn check(&self, tree: &mut Tree) -> bool {
+        let (before, mut choice) = (
+            tree.image.clone(),
+            choose(&[Choice::Narrow, Choice::Narrow, Choice::Old]),
+        );
+        let mut facts = tree.facts(["restore", "any change"]);
+        loop {
+            let result = run(&tree.site.team, &self.source, &self.options.clone().permissions(choice)).await;
+            tree.image = tree.site.observe().await;
+            let Err(error) = result else {
+                self.check_entries(&tree.image, choice, &facts);
+                if choice != Choice::Old {
+                    self.check_narrowed(&tree.image, &before, &facts);
+                }
+                tracing::info!("tree: a restore has succeeded");
+                return true;
+            };
+            tracing::info!(error = error.report(), "tree: a restore was refused");
+            tree.image.check(&before, &facts);
+            tree.image.check_links(&before, &facts);
+            if error.code() == ErrorCode::Conflict && choice == Choice::Narrow {
+                // An owner has changed, so the user must choose.
+                choice = choose(&[Choice::KeepOwner, Choice::Old]);
+                continue;
+            }
+            facts.extend(tree.quota_facts(&before, &self.expected, &[self.path]).await);
+            exceptions::check(&facts, exceptions::errno(&error), error.report());
+            return false;
+        }
+    }
+
+    fn check_entries(&self, found: &Image, choice: Choice, facts: &Facts) {
+        let (mut found, mut expected) = (found.clone(), self.expected.clone());
+        if choice != Choice::Old || self.knows == Knows::Files {
+            expected.0.values_mut().for_each(|node| node.permissions = None);
+        }
+        if self.knows == Knows::Files {
+            for image in [&mut found, &mut expected] {
+                image.0.retain(|_, node| node.content.is_some());
+            }
+        }
+        found.check(&expected, facts);
+        if self.knows == Knows::Links {
+            found.check_links(&expected, facts);
+        }
+    }
+
+    /// Checks that nobody has gained access, and that the entries have their old permissions wherever those have not changed since.
+    fn check_narrowed(&self, found: &Image, before: &Image, facts: &Facts) {
+        // A snapshot may be old. The other sources are used right after the mistake, so a removed entry has not changed since.
+        let is_recent = !matches!(self.source, Source::Snapshot { .. });
+        let is_unchanged = |path: &str| match (before.0.get(path), self.expected.0.get(path)) {
+            (Some(now), Some(old)) => now.permissions == old.permissions && (is_recent || now.id == old.id),
+            _ => is_recent,
+        };
+        // All names of a file share its permissions.
+        let is_exact = |old: &Node| {
+            let mut places = self
+                .expected
+                .names(old.id)
+                .flat_map(|name| ancestors(name).chain([name.as_str()]));
+            places.all(is_unchanged)
+        };
+        for (path, node) in &found.0 {
+            let old = self.expected.0.get(path).filter(|_| self.knows > Knows::Files);
+            let moved = old.and_then(|old| before.0.values().find(|now| now.id == old.id));
+            let limits = [old, moved.filter(|_| is_within(path, self.path)), before.0.get(path)];
+            let exceeds = |limit: &Node| mode(node) & !mode(limit) != 0;
+            // An entry that the library has created has no owner, so the old owner may get the old content back.
+            let is_returned = |present: &Node| owner(present) == SUPERUSER && !found.is_wider(&self.expected, path);
+            let is_wider = found.is_wider(before, path) && !before.0.get(path).is_some_and(is_returned);
+            if is_wider || limits.into_iter().flatten().any(exceeds) {
+                let details = format!("{path:.30} is {node:?}, but its old, last and present states are {limits:?}");
+                known::report(Breach::WiderAccess, facts, details);
+            }
+            if let Some(old) = old.filter(|old| is_exact(old))
+                && node.permissions != old.permissions
+            {
+                let details = format!("{path:.30} is {node:?} instead of {old:?}");
+                known::report(Breach::WrongPermissions, facts, details);
+            }
+        }
+    }
+}
+
+fn owner(node: &Node) -> u32 {
+    node.permissions.map_or(SUPERUSER, |permissions| permissions.owner)
+}
+
+fn mode(node: &Node) -> u32 {
+    node.permissions.map_or(0o7777, |Permissions { mode, .. }| mode)
+}
