@@ -1,7 +1,7 @@
 //! The check that a cluster is closed. It needs facts that an overview does not contain.
 
 use super::checks::GRANTS_UNPROTECTED;
-use super::rules::finding;
+use super::wording::finding;
 use crate::hello::LEVEL_MAX;
 use crate::messages::master::{DefaultAccess, Finding};
 use crate::tls::TlsMode;

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::checks::*;
-use super::rules::finding;
+use super::wording::finding;
 use crate::limits::{FINDING_DETAILS_MAX, HEALTH_TEXT_BYTES_MAX};
 use crate::messages::master::{Direction, FailureReport, Finding, Overview, Severity};
 use crate::text::cut;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::access::AccessFacts;
 use super::checks::*;
-use super::rules::{Subjects, about, finding};
+use super::wording::{Subjects, about, finding};
 use crate::ids::{ServerId, Timeline};
 use crate::messages::master::{Finding, Overview};
 use crate::text::{count, rough_span, size};

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`checks`] | the table: when each check finds something, what that means, and what to do |
 //! | `rules` | [`findings`], the function |
+//! | `wording` | builds a finding from its subjects |
 //! | `access` | whether grants are effective |
 //! | `failures` | reads and writes that keep failing, whatever the cause |
 //! | `master_facts` | the checks that need more than the overview, such as the results of the leader's probes |
@@ -21,6 +22,7 @@ mod master_facts;
 mod network;
 mod report;
 mod rules;
+mod wording;
 
 pub use access::AccessFacts;
 pub use checks::{CHECKS, Check};
@@ -28,7 +30,8 @@ pub use failures::FailureLog;
 pub use master_facts::{MasterFacts, describe_overruled};
 pub use network::{NetworkProblem, network_findings};
 pub use report::{FindingRecord, HealthRecord, render};
-pub use rules::{REPAIR_STALL_MAX, Subjects, Thresholds, assess_status, findings, has_repair_work, sort};
+pub use rules::{REPAIR_STALL_MAX, Thresholds, assess_status, findings, has_repair_work, sort};
+pub use wording::Subjects;
 
 pub use crate::messages::master::{
     Activity, BackgroundWork, ChunkGroup, ChunkSummary, Event, EventPage, EventsFrom, Finding, FleetSummary,

@@ -1,7 +1,7 @@
 //! The checks about the network. The leader has already decided which hosts and links are to blame.
 
 use super::checks::{CLIENT_NETWORK, CONNECTIONS_LOST, PACKET_LOSS, PATH_BROKEN, SERVER_SLOW};
-use super::rules::{about, shorten};
+use super::wording::{about, shorten};
 use crate::limits::HEALTH_TEXT_BYTES_MAX;
 use crate::messages::master::Finding;
 use crate::paths::Fault;

@@ -5,22 +5,17 @@ use std::time::Duration;
 
 use super::checks::*;
 use super::master_facts::MasterFacts;
+use super::wording::{Subjects, about, finding, lines, shorten, some_of};
 use crate::host::config::Span;
-use crate::limits::{FINDING_DETAILS_MAX, HEALTH_TEXT_BYTES_MAX};
 use crate::messages::master::{
     AdminState, DiskInfo, DiskState, Finding, Health, MasterOverview, Overview, ServerOverview, Severity, Status,
 };
-use crate::text::{count, cut, rough_span, size};
+use crate::text::{count, rough_span, size};
 
 /// Time without a new replica after which repair is stuck: longer than the leader waits for the slowest one.
 pub const REPAIR_STALL_MAX: Duration = Duration::from_secs(10 * 60);
 /// Space that lasts fewer days is low: the time it takes to get a disk.
 const DAYS_LEFT_MIN: u32 = 7;
-/// Subjects that a summary names.
-const NAMED_MAX: usize = 3;
-
-/// Masters or chunkservers by name, each with a description of its problem.
-pub type Subjects = Vec<(String, String)>;
 
 /// The limits that operators can set for the checks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -116,67 +111,6 @@ fn is_being_emptied(server: &ServerOverview) -> bool {
         |disk: &DiskInfo| matches!(disk.state, DiskState::Draining | DiskState::Failing) && disk.copies > Some(0);
     let is_draining = server.admin_state == AdminState::Draining && server.info.load.chunks > 0;
     server.info.health != Health::Lost && (is_draining || server.disks.iter().any(is_leaving))
-}
-
-/// Returns a finding about `count` things; `None` if that is 0. `command` is what follows `gabion`.
-pub(super) fn finding(
-    check: &Check,
-    count: u64,
-    summary: String,
-    details: Vec<String>,
-    command: &str,
-) -> Option<Finding> {
-    (count > 0).then(|| Finding {
-        code: check.code.to_owned(),
-        severity: check.severity,
-        summary,
-        count,
-        subjects: Vec::new(),
-        details,
-        command: format!("gabion {command}"),
-        age_ms: 0,
-        muted_for_ms: None,
-    })
-}
-
-/// Returns a finding such as `2 chunkservers lost: c2, c3`; `None` without subjects.
-pub(super) fn about(
-    check: &Check,
-    (noun, state): (&str, &str),
-    mut subjects: Subjects,
-    command: &str,
-) -> Option<Finding> {
-    subjects.sort();
-    let details = lines(&subjects);
-    let subjects: Vec<String> = subjects.into_iter().map(|(name, _)| name).collect();
-    let number = subjects.len() as u64;
-    let summary = format!("{} {state}: {}", count(number, noun), some_of(&subjects));
-    finding(check, number, summary, details, command).map(|finding| Finding { subjects, ..finding })
-}
-
-fn lines(subjects: &Subjects) -> Vec<String> {
-    subjects.iter().map(|(name, what)| format!("{name}: {what}")).collect()
-}
-
-/// Lists the first few of `names`, and counts the others.
-pub(super) fn some_of(names: &[String]) -> String {
-    match names.split_at_checked(NAMED_MAX) {
-        Some((first, rest)) if !rest.is_empty() => format!("{} and {} more", first.join(", "), rest.len()),
-        _ => names.join(", "),
-    }
-}
-
-/// Bounds the size of a finding, whatever the size of the cluster and the length of its names.
-pub(super) fn shorten(finding: &mut Finding) {
-    finding.subjects.truncate(FINDING_DETAILS_MAX);
-    if let more @ 1.. = finding.details.len().saturating_sub(FINDING_DETAILS_MAX) {
-        finding.details.truncate(FINDING_DETAILS_MAX);
-        finding.details.push(format!("and {more} more"));
-    }
-    let texts = finding.subjects.iter_mut().chain(&mut finding.details);
-    for text in texts.chain([&mut finding.summary]) {
-        text.truncate(cut(text, HEALTH_TEXT_BYTES_MAX).len());
-    }
 }
 
 fn span(millis: u64) -> String {
