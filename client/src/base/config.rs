@@ -27,7 +27,7 @@ pub(crate) const DEFAULT_STALL_TIMEOUT: Duration = Duration::from_millis(700);
 const STALL_TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(30);
 
 /// Reads of one download in flight, of 1 MiB each. Eight cover a round trip of 6 ms at 10 Gbit/s. On one machine,
-/// `gabion-bench in-flight` shows no difference between four and sixteen.
+/// there is no difference between four and sixteen.
 const READS_IN_FLIGHT: usize = 8;
 
 /// Most bytes that all readers and writers of a client hold.

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use gabion_client::{Client, Config, CreateOptions, DownloadOptions, FileReader, FsPath};
+use gabion_client::{Client, CreateOptions, DownloadOptions, FileReader, FsPath};
 use gabion_protocol::buffer::Pool;
 use gabion_protocol::config::Size;
 use gabion_protocol::limits::PACKET_BYTES;
@@ -364,27 +364,4 @@ pub(crate) async fn read(client: &Client, sizes: &Sizes) -> Result<Vec<Row>> {
     };
     let rows = compare((SENDFILE, "gabion download, to sendfile"), &bench, run).await?;
     bench.remove_remote(client).await.map(|()| rows)
-}
-
-/// Compares clients that differ only in how many reads of one download they have in flight. Ratios are to a single read.
-pub(crate) async fn in_flight(client: &Client, sizes: &Sizes) -> Result<Vec<Row>> {
-    const READS: [usize; 5] = [1, 2, 4, 8, 16];
-    ensure!(!sizes.cold || sizes.cluster.is_some(), COLD_NEEDS_CLUSTER);
-    let (bench, mut clients) = (Bench::new(sizes)?, Vec::new());
-    for reads in READS {
-        let mut config = Config::discover()?;
-        config.reads_in_flight = reads;
-        clients.push(Client::connect(config).await?);
-    }
-    bench.upload(client).await?;
-    let download = async |turn: usize| bench.download(&clients[turn]).await;
-    // The first round is not counted, so that the first timed download is as warm as the last.
-    let steps: [_; READS.len()] = interleave(sizes.rounds + 1, download).await?;
-    bench.remove_remote(client).await?;
-    let mut rows = Vec::new();
-    for (reads, steps) in READS.iter().zip(steps) {
-        let what = format!("{reads} in flight");
-        rows.push(row(&what, bench.total(), &steps[1..], rows.first()));
-    }
-    Ok(rows)
 }

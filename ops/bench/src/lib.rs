@@ -14,7 +14,6 @@
 //! | [`random`] | range reads at random places |
 //! | [`s3`] | the S3 gateway beside the client library |
 //! | [`tls`] | the same work with and without TLS |
-//! | [`grants`] | the same work with a full key and with a confined one |
 //! | [`teams`] | what one team's heavy work does to another team |
 //! | [`snapshots`] | what many snapshots cost other commands, and the time of a diff and a restore |
 //! | [`fill`] | many files: memory, disk, restart of the masters |
@@ -45,7 +44,6 @@ mod files;
 mod fill;
 mod fleet;
 mod goals;
-mod grants;
 mod heal;
 mod local;
 mod machine;
@@ -67,16 +65,15 @@ mod wire;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::time::Duration;
 
-use anyhow::{Context, Result};
-use clap::{Args, Parser, Subcommand};
-use gabion_client::terminal::{Columns, Format};
+use anyhow::Result;
+use clap::{Parser, Subcommand};
+use gabion_client::terminal::Format;
 use gabion_client::{Client, Config};
 use gabion_protocol::output::note;
 
 use crate::failover::Fault;
-use crate::report::{Output, mib, throughput};
+use crate::report::{Output, throughput};
 
 const AFTER_HELP: &str = "\
 Examples:
@@ -140,8 +137,6 @@ Examples:
   # Read from disk, on a temporary cluster
   gabion-bench --local 3x3 read --size 1GiB --cold")]
     Read(data::Sizes),
-    /// Measure download throughput with 1, 2, 4, 8 and 16 reads in flight
-    InFlight(data::Sizes),
     /// Measure how many small files per second can be written (three replicas, synced) and read back
     #[command(after_help = "\
 Examples:
@@ -193,13 +188,6 @@ Examples:
   # Measure the cost of TLS on a temporary cluster
   gabion-bench --local 3x3 tls")]
     Tls(tls::Tls),
-    /// Compare small files and metadata operations with a full key and with a key that is confined to one directory. This
-    /// issues a key and grants it a directory, so it needs a local cluster
-    #[command(after_help = "\
-Examples:
-  # Measure the cost of grants on a temporary cluster
-  gabion-bench --local 3x3 grants")]
-    Grants(grants::Grants),
     /// Measure how long one team waits while another one loads or overloads the cluster. This issues two keys, so it needs a
     /// local cluster
     #[command(after_help = "\
@@ -221,18 +209,6 @@ Examples:
   # Measure the loss of a rack in a smaller cluster
   gabion-bench fleet --servers 100 --chunks 100000 --only rack")]
     Fleet(fleet::Fleet),
-    /// Show the CPU and memory usage of each node in a local cluster
-    Usage(UsageArguments),
-}
-
-#[derive(Debug, Clone, Args)]
-struct UsageArguments {
-    /// The directory of a cluster created by ops/cluster or gabion-local
-    #[arg(long, env = "GABION_BENCH_CLUSTER", default_value = ".gabion")]
-    cluster: PathBuf,
-    /// How long to measure, in seconds
-    #[arg(long, default_value_t = 10)]
-    seconds: u64,
 }
 
 /// Exit code of a measurement that a signal ended.
@@ -307,7 +283,6 @@ async fn measure(arguments: &Arguments) -> Result<()> {
         Benchmark::Roofline(sizes) => output.show(throughput, &data::roofline(sizes).await?),
         Benchmark::Write(sizes) => output.show(throughput, &data::write(&client.await?, sizes).await?),
         Benchmark::Read(sizes) => output.show(throughput, &data::read(&client.await?, sizes).await?),
-        Benchmark::InFlight(sizes) => output.show(throughput, &data::in_flight(&client.await?, sizes).await?),
         Benchmark::Small(small) => output.show(rates::table, &small::run(&client.await?, small).await?),
         Benchmark::Append(append) => output.show(rates::table, &append::run(&client.await?, append).await?),
         Benchmark::Meta(meta) => output.show(rates::table, &meta::run(&client.await?, meta).await?),
@@ -322,48 +297,13 @@ async fn measure(arguments: &Arguments) -> Result<()> {
         Benchmark::Erasure(files) => output.show(erasure::table, &erasure::run(&client.await?, files, script).await?),
         Benchmark::Reclaim(tree) => output.show(reclaim::table, &reclaim::run(&client.await?, tree).await?),
         Benchmark::Tls(work) => output.show(throughput, &tls::run(&client.await?, work).await?),
-        Benchmark::Grants(work) => output.show(grants::table, &grants::run(&client.await?, work).await?),
         Benchmark::Teams(work) => output.show(teams::table, &teams::run(&client.await?, work).await?),
         Benchmark::Snapshots(work) => output.show(snapshots::table, &snapshots::run(&client.await?, work).await?),
         Benchmark::Fleet(options) => output.show(fleet::table, &Box::pin(fleet::run(options)).await?),
-        Benchmark::Usage(usage) => output.show(usage_table, &watch(usage).await?),
     };
     gabion_protocol::output::data(&text).map_err(|_| anyhow::anyhow!("cannot write the report"))
 }
 
 async fn connect() -> Result<Client> {
     Ok(Client::connect(Config::discover()?).await?)
-}
-
-/// The use of CPU and memory by one process over a period.
-#[derive(Debug, serde::Serialize)]
-struct Watched {
-    node: String,
-    cpu_percent: f64,
-    resident_bytes: u64,
-}
-
-async fn watch(arguments: &UsageArguments) -> Result<Vec<Watched>> {
-    let processes = machine::cluster_processes(&arguments.cluster)?;
-    let usages = || -> Result<Vec<_>> { processes.iter().map(|(_, pid)| machine::usage(*pid)).collect() };
-    let before = usages()?;
-    tokio::time::sleep(Duration::from_secs(arguments.seconds)).await;
-    let after = usages().context("a node exited during the measurement")?;
-    Ok(processes
-        .into_iter()
-        .zip(before.into_iter().zip(after))
-        .map(|((node, _), (before, after))| Watched {
-            node,
-            cpu_percent: (after.cpu_seconds - before.cpu_seconds) / arguments.seconds as f64 * 100.0,
-            resident_bytes: after.resident_bytes,
-        })
-        .collect())
-}
-
-fn usage_table(watched: &[Watched]) -> String {
-    Columns::of(watched)
-        .words("node", |process| &process.node)
-        .numbers("cpu", |process| format!("{:.1} %", process.cpu_percent))
-        .numbers("resident", |process| format!("{:.0} MiB", mib(process.resident_bytes)))
-        .text()
 }

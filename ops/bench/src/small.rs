@@ -53,13 +53,12 @@ pub(crate) async fn run(client: &Client, arguments: &Small) -> Result<Vec<Rates>
         arguments.count > 0 && arguments.clients > 0,
         "--count and --clients must be at least 1"
     );
-    let config = Config::discover()?;
-    in_directory(client, "small", async |top| steps(&config, top, arguments).await).await
+    in_directory(client, "small", async |top| steps(top, arguments).await).await
 }
 
-/// Writes the files below `top` and reads them back, with clients that use `config`.
-pub(crate) async fn steps(config: &Config, top: &FsPath, arguments: &Small) -> Result<Vec<Rates>> {
-    let clients = rates::connect_many(config, arguments.clients, arguments.sessions).await?;
+/// Writes the files below `top` and reads them back.
+async fn steps(top: &FsPath, arguments: &Small) -> Result<Vec<Rates>> {
+    let clients = rates::connect_many(&Config::discover()?, arguments.clients, arguments.sessions).await?;
     let (in_top, length) = (top.clone(), arguments.size.0);
     let put = files::put_many("put", &clients, top, arguments.count, length).await?;
     let get = rates::drive("get", &clients, arguments.count, move |client, number| {

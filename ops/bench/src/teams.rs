@@ -62,9 +62,9 @@ pub(crate) struct Step {
 
 /// A key that is confined to its directory.
 #[derive(Debug, Clone)]
-pub(crate) struct Team {
+struct Team {
     name: String,
-    pub(crate) config: Config,
+    config: Config,
     top: FsPath,
 }
 
@@ -72,17 +72,6 @@ impl Team {
     async fn create(operator: &Client, root: &RootKey, above: &FsPath, name: &str) -> Result<Self> {
         let (top, name) = (above.join(name)?, format!("gabion-bench-{name}"));
         operator.create_dir(&top).await?;
-        Self::grant(operator, root, name, top, Right::Write).await
-    }
-
-    /// Issues the key `name`, and gives it `right` in `top`.
-    pub(crate) async fn grant(
-        operator: &Client,
-        root: &RootKey,
-        name: String,
-        top: FsPath,
-        right: Right,
-    ) -> Result<Self> {
         let mut config = Config::discover()?;
         config.key = root.issue(&Identity {
             role: Role::Client,
@@ -91,13 +80,13 @@ impl Team {
         let grant = KeyChange::Grant {
             names: vec![name.clone()],
             path: top.clone(),
-            right,
+            right: Right::Write,
         };
         operator.operator().change_keys(grant, true).await?;
         Ok(Self { name, config, top })
     }
 
-    pub(crate) async fn withdraw(self, operator: &Client) -> Result<()> {
+    async fn withdraw(self, operator: &Client) -> Result<()> {
         let (names, path) = (vec![self.name], self.top);
         operator
             .operator()
