@@ -164,11 +164,7 @@ async fn start(cluster: &Cluster, restarts: bool) -> Result<Vec<Failure>, Failur
 /// Lets the client keys that gabion-local has issued manage everything, unless the user has already changed their access.
 async fn grant_own_keys(cluster: &Cluster) -> Result<(), Failure> {
     let operator = cluster.connect(ANSWER_TIMEOUT).await?.operator();
-    let mut changed = match operator.keys().await {
-        // At this feature level, every key has full access.
-        Err(error) if error.code() == ErrorCode::WrongVersion => return Ok(()),
-        listed => listed?.keys,
-    };
+    let mut changed = operator.keys().await?.keys;
     changed.retain(|key| key.identity.role == Role::Client && (key.is_revoked || key.grants.is_some()));
     let own = [USER].into_iter().chain(cluster.node(GATEWAY).ok().map(|_| GATEWAY));
     let untouched = own.filter(|name| changed.iter().all(|key| key.identity.id != *name));

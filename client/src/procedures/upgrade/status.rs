@@ -57,7 +57,7 @@ pub enum State {
     Old,
     /// It does not respond.
     Silent,
-    /// The leader is too old to tell.
+    /// It has not reported its release to the leader yet.
     Unknown,
 }
 

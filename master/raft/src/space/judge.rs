@@ -137,8 +137,7 @@ impl SpaceMonitor {
 /// What a leader knows about the space on a voter's disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Voter {
-    /// The voter was not asked yet, or runs an earlier release that does not know the request: it counts as having
-    /// space.
+    /// The voter was not asked yet, so it counts as having space.
     Unknown,
     /// The voter does not answer, so it stores no entries.
     Silent,
