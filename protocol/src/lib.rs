@@ -30,43 +30,28 @@
 //! | [`text`] | sizes, spans and names as people read them |
 //! | `host` | everything besides the wire, such as [`config`], [`process`] and [`wal_tail`], which are exported from here |
 //!
+//! The folders `base`, `data` and `transport` only group small modules, which are exported from here.
+//!
 //! Invariants: bytes on the wire and on disk are pinned by golden tests; no decoder panics or allocates above its
 //! limit on any input; numbers that travel have explicit widths.
 
 pub mod access;
 pub mod backup;
-pub mod batcher;
-pub mod buffer;
-// For Gabion's own programs: no part of the stable API.
-#[doc(hidden)]
-pub mod busy_time;
-pub mod checksum;
-pub mod classes;
-pub mod erasure;
-pub mod error;
-pub mod frame;
+mod base;
+mod data;
 pub mod health;
-pub mod hello;
-pub mod hint;
 mod host;
-pub mod ids;
-pub mod inventory;
 pub mod keys;
-pub mod limits;
-pub mod locks;
 pub mod messages;
 pub mod net;
-pub mod path;
 pub mod paths;
 pub mod permissions;
 pub mod previous;
-pub mod round_trip;
-pub mod text;
-mod timeline;
-pub mod tls;
-pub mod token;
+mod transport;
 
+pub use base::{error, ids, limits, locks, path, text};
 pub use classes::{StorageClass, StoragePolicy};
+pub use data::{checksum, classes, erasure, hint, inventory};
 pub use error::{Action, ErrorCause, ErrorCode, WireError};
 #[doc(hidden)]
 pub use host::encryption;
@@ -80,4 +65,6 @@ pub use host::{
     config, durable, http_port, machine, mounts, output, process, reserve, service, setup, text_file, wal_tail,
 };
 pub use ids::*;
+pub use keys::token;
 pub use path::FsPath;
+pub use transport::{batcher, buffer, busy_time, frame, hello, round_trip, tls};

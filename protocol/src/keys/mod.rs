@@ -13,6 +13,7 @@
 mod delegate;
 mod file;
 mod guest;
+pub mod token;
 
 use std::fmt;
 

@@ -267,7 +267,7 @@ mod tests {
             of(0, 2, 1 << 20, 3),
             of(1, 1, u64::MAX, u64::MAX),
         ];
-        let golden = include_str!("golden/fingerprints.txt");
+        let golden = include_str!("../golden/fingerprints.txt");
         let lines: Vec<_> = told
             .iter()
             .map(|(bucket, sum)| format!("{bucket} {sum:016x}"))

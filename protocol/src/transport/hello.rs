@@ -257,7 +257,10 @@ mod tests {
         assert_eq!(encode(&hello()), expected);
         let transcript = Transcript::new(&hello(), 1, &hello().from);
         let proof = transcript.prove(&Key::from_bytes([8; 32]), Purpose::ProofOfDialer);
-        assert_eq!(crate::keys::hex(&proof), include_str!("golden/hello_proof.hex").trim());
+        assert_eq!(
+            crate::keys::hex(&proof),
+            include_str!("../golden/hello_proof.hex").trim()
+        );
         let bound = Transcript([1; 32]).bound_to(&[2; 32]);
         assert_eq!(
             crate::keys::hex(&bound.0),
