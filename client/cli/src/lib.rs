@@ -118,7 +118,7 @@ async fn run(arguments: Arguments, stop: Control) -> Result<(), Failure> {
     if let Verb::Admin(args::Admin::Health(health)) = &arguments.verb
         && let Some(check) = health.explain
     {
-        return admin::health::explain(check);
+        return admin::watch::health::explain(check);
     }
     if let Verb::Top(top) = &arguments.verb
         && let Some(directory) = &top.mount_point

@@ -34,7 +34,7 @@ pub(crate) async fn run(context: &Context, arguments: Whoami) -> Result<(), Fail
         output.line(&format!("key     {}", text::printable(name)))?;
         output.line(&format!("role    {}", record.role))?;
         for grant in record.grants {
-            let (right, path) = crate::admin::key::describe_grant(grant);
+            let (right, path) = crate::admin::access::key::describe_grant(grant);
             output.line(&format!("{right:<7} {}", text::printable(path.as_str())))?;
         }
         Ok(())

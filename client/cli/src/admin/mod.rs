@@ -1,39 +1,23 @@
 //! `gabion admin`: commands about the cluster itself, a file for each noun. Lasting changes print a plan first, and are
 //! made with `--apply`.
 
-mod audit;
-mod backup;
-mod balance;
-mod chunk;
-mod config;
-mod disk;
-mod events;
-pub(crate) mod health;
-mod holder;
-mod inventory;
-pub(crate) mod key;
-mod key_limits;
-mod lookup;
-mod missing_files;
-mod monitoring;
+pub(crate) mod access;
+mod chunks;
+mod cluster;
 mod next_step;
-mod notify;
-mod raft;
-mod report;
-mod restore;
-mod root;
-mod salvage;
-mod scrub;
-mod server;
-mod space;
-mod status;
-mod stripe;
-mod tls;
-mod upgrade;
+mod recovery;
+mod servers;
+pub(crate) mod watch;
 
 use futures_util::future::LocalBoxFuture;
 use gabion_client::terminal::Failure;
 
+use self::access::{audit, key, root, tls};
+use self::chunks::{chunk, scrub};
+use self::cluster::{config, holder, raft, upgrade};
+use self::recovery::{backup, restore, salvage};
+use self::servers::{balance, disk, inventory, server};
+use self::watch::{events, health, monitoring, notify, report, space, status};
 use crate::args::admin::balance::Balance;
 use crate::args::admin::inventory::Inventory;
 use crate::args::admin::recovery::{Backup, Restore};

@@ -125,7 +125,7 @@ impl From<KeyUse> for UseRecord {
     }
 }
 
-pub(super) async fn run(context: &Context, command: Key) -> Result<(), Failure> {
+pub(crate) async fn run(context: &Context, command: Key) -> Result<(), Failure> {
     let (change, applying) = match command {
         Key::List(printing) => return list(context, printing.output).await,
         Key::Limit(limit) => return super::key_limits::change(context, limit).await,

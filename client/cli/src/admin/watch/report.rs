@@ -16,7 +16,10 @@ use gabion_protocol::process::wall_ms;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{disk, events, inventory, raft, scrub, server, status, upgrade};
+use super::{events, status};
+use crate::admin::chunks::scrub;
+use crate::admin::cluster::{config, raft, upgrade};
+use crate::admin::servers::{disk, inventory, server};
 use crate::context::Context;
 use crate::print::print_json;
 
@@ -42,7 +45,7 @@ fn section<'a, T: Serialize>(name: &str, record: impl Future<Output = Result<T, 
     (name.to_owned(), value.boxed_local())
 }
 
-pub(super) async fn run(context: &Context) -> Result<(), Failure> {
+pub(crate) async fn run(context: &Context) -> Result<(), Failure> {
     let report = context.until_stopped(collect(context)).await?;
     print_json(Format::Json, &report)?;
     context.say(
@@ -91,7 +94,7 @@ async fn collect(context: &Context) -> Result<Report, Failure> {
         section("upgrade", upgrade::record(context)),
         section("servers", server::record(context)),
         section("disks", disk::record(context)),
-        section("settings", super::config::record(context)),
+        section("settings", config::record(context)),
         section("scrub", scrub::record(context)),
         section("inventory", inventory::record(context)),
     ];

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use crate::args::admin::monitoring::Monitoring;
 use crate::context::Context;
 
-pub(super) async fn run(context: &Context, args: Monitoring) -> Result<(), Failure> {
+pub(crate) async fn run(context: &Context, args: Monitoring) -> Result<(), Failure> {
     let status = context.client.operator().status().await?;
     let Monitoring { out, job, .. } = &args;
     // Each name begins with the job's, so that a directory with Prometheus' own files is safe.

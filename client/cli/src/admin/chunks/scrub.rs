@@ -12,7 +12,7 @@ use gabion_protocol::output::note;
 use gabion_protocol::{ErrorCode, FsPath, ServerId, StateTime};
 use serde::Serialize;
 
-use super::lookup::find_server;
+use crate::admin::servers::lookup::find_server;
 use crate::args::{PrintingSizes, ScrubStart};
 use crate::context::Context;
 use crate::print::print_table;
@@ -158,7 +158,7 @@ async fn check_replica(operator: &Operator, extent: &Extent, replica: &Replica) 
 }
 
 #[derive(Serialize)]
-pub(super) struct StatusRecord {
+pub(crate) struct StatusRecord {
     state_time_ms: u64,
     servers: Vec<ServerRecord>,
 }
@@ -222,7 +222,7 @@ impl ServerRecord {
     }
 }
 
-pub(super) async fn record(context: &Context) -> Result<StatusRecord, Failure> {
+pub(crate) async fn record(context: &Context) -> Result<StatusRecord, Failure> {
     let now = context.operator.status().await?.now;
     let servers = context.operator.scrub_status().await?;
     Ok(StatusRecord {

@@ -15,7 +15,7 @@ use crate::print::{Named, check_endless};
 const POLL: Duration = Duration::from_millis(500);
 
 #[derive(Serialize)]
-pub(super) struct EventRecord {
+pub(crate) struct EventRecord {
     number: u64,
     time: String,
     severity: &'static str,
@@ -43,7 +43,7 @@ pub(crate) async fn run(context: &Context, arguments: Events) -> Result<(), Fail
 }
 
 /// Returns the newest `count` events, the oldest first.
-pub(super) async fn newest(context: &Context, count: u32) -> Result<Vec<EventRecord>, Failure> {
+pub(crate) async fn newest(context: &Context, count: u32) -> Result<Vec<EventRecord>, Failure> {
     let (mut from, mut events) = (EventsFrom::Newest(count), Vec::new());
     loop {
         let page = context.operator.events(from).await?;

@@ -76,7 +76,7 @@ struct ListRecord {
     files: Option<Vec<MissingRecord>>,
 }
 
-pub(super) async fn list(context: &Context, list: ChunkList) -> Result<(), Failure> {
+pub(crate) async fn list(context: &Context, list: ChunkList) -> Result<(), Failure> {
     if list.files {
         return list_files(context, &list).await;
     }
@@ -295,7 +295,7 @@ fn present(report: &ChunkReport) -> usize {
     report.copies.iter().filter(counts).count()
 }
 
-pub(super) async fn show(context: &Context, arguments: ChunkShow) -> Result<(), Failure> {
+pub(crate) async fn show(context: &Context, arguments: ChunkShow) -> Result<(), Failure> {
     let report = context.operator.inspect_chunk(arguments.chunk).await?;
     let stripe = context.operator.stripe(arguments.chunk).await?;
     let mut record = ReportRecord::new(&report);
@@ -312,7 +312,7 @@ fn print(report: &ChunkReport, format: Format) -> Result<(), Failure> {
     print_text(format, &record, &record.render(false))
 }
 
-pub(super) async fn repair(context: &Context, arguments: ChunkRepair) -> Result<(), Failure> {
+pub(crate) async fn repair(context: &Context, arguments: ChunkRepair) -> Result<(), Failure> {
     let (chunk, format) = (arguments.chunk, arguments.applying.printing.output);
     let report = context.operator.inspect_chunk(chunk).await?;
     let live = report.copies.iter().filter(|copy| !is_in_transit(copy));

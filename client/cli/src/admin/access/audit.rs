@@ -81,7 +81,7 @@ impl From<AuditGap> for GapRecord {
     }
 }
 
-pub(super) async fn run(context: &Context, arguments: Audit) -> Result<(), Failure> {
+pub(crate) async fn run(context: &Context, arguments: Audit) -> Result<(), Failure> {
     check_endless(arguments.follow, arguments.printing.output, "record")?;
     context.until_stopped(list(context, &arguments)).await
 }

@@ -9,7 +9,7 @@ use gabion_protocol::messages::master::{MasterRoots, OldKey, RootStatus};
 use gabion_protocol::text::{printable, rough_span};
 use serde::Serialize;
 
-use super::next_step;
+use crate::admin::next_step;
 use crate::args::admin::root::{Root, RootRetire, RootRotate};
 use crate::context::Context;
 use crate::print::{print_json, print_record};

@@ -30,7 +30,7 @@ struct FileRecord {
 }
 
 #[derive(Serialize)]
-pub(super) struct ListRecord {
+pub(crate) struct ListRecord {
     leader: u64,
     settings: Vec<SettingRecord>,
     warnings: Vec<String>,
@@ -99,7 +99,7 @@ fn warn(context: &Context, warnings: &[String]) {
 }
 
 /// Returns all settings, as `config list` and `admin report` print them.
-pub(super) async fn record(context: &Context) -> Result<ListRecord, Failure> {
+pub(crate) async fn record(context: &Context) -> Result<ListRecord, Failure> {
     let list = context.operator.settings(None).await?;
     Ok(ListRecord {
         leader: list.leader.0,

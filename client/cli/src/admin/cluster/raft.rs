@@ -5,13 +5,13 @@ use gabion_protocol::messages::master::{Overview, OverviewParts};
 use gabion_protocol::{ErrorCode, MasterId};
 use serde::Serialize;
 
-use super::status::MasterRecord;
+use crate::admin::watch::status::MasterRecord;
 use crate::args::{Printing, RaftAdd, RaftRemove, TransferLeader};
 use crate::context::Context;
 use crate::print::print_table;
 
 #[derive(Serialize)]
-pub(super) struct RaftRecord {
+pub(crate) struct RaftRecord {
     leader: Option<u64>,
     term: u64,
     last_log: u64,
@@ -34,7 +34,7 @@ struct RaftMember {
     error: Option<String>,
 }
 
-pub(super) async fn record(context: &Context) -> Result<RaftRecord, Failure> {
+pub(crate) async fn record(context: &Context) -> Result<RaftRecord, Failure> {
     let status = context.operator.status().await?;
     // All are asked at once: a silent master must not delay the others.
     let asked = status.master_infos().map(|master| async {

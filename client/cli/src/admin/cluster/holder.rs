@@ -49,7 +49,7 @@ impl From<HolderInfo> for HolderRecord {
     }
 }
 
-pub(super) async fn run(context: &Context, command: Holder) -> Result<(), Failure> {
+pub(crate) async fn run(context: &Context, command: Holder) -> Result<(), Failure> {
     match command {
         Holder::List(args) => list(context, args).await,
         Holder::Evict(args) => evict(context, args).await,

@@ -7,13 +7,13 @@ use serde::Serialize;
 use crate::context::Context;
 
 #[derive(Serialize)]
-pub(super) struct MissingRecord {
+pub(crate) struct MissingRecord {
     path: String,
     in_trash: bool,
     missing_bytes: u64,
 }
 
-pub(super) async fn find(context: &Context) -> Result<Vec<MissingRecord>, Failure> {
+pub(crate) async fn find(context: &Context) -> Result<Vec<MissingRecord>, Failure> {
     let files = context.until_stopped(async { Ok(context.operator.all_missing_files().await?) });
     let record = |file: MissingFile| MissingRecord {
         path: file.path,
@@ -24,7 +24,7 @@ pub(super) async fn find(context: &Context) -> Result<Vec<MissingRecord>, Failur
 }
 
 /// Prints one line for each file. `format` is a table or JSON lines.
-pub(super) fn print(output: &mut Output, format: Format, files: &[MissingRecord]) -> Result<(), Failure> {
+pub(crate) fn print(output: &mut Output, format: Format, files: &[MissingRecord]) -> Result<(), Failure> {
     files.iter().try_for_each(|file| {
         if format != Format::Table {
             return output.object(format, file);

@@ -24,7 +24,7 @@ const OLD_REPORT: Duration = Duration::from_secs(15);
 const OBEYED: Duration = Duration::from_secs(20);
 
 #[derive(Default, Serialize)]
-pub(super) struct Disks {
+pub(crate) struct Disks {
     disks: Vec<DiskRecord>,
     /// Chunkservers that have not reported to this leader yet.
     unheard: Vec<String>,
@@ -96,12 +96,12 @@ impl DiskRecord {
     }
 }
 
-pub(super) async fn record(context: &Context) -> Result<Disks, Failure> {
+pub(crate) async fn record(context: &Context) -> Result<Disks, Failure> {
     let operator = &context.operator;
     Ok(records(&operator.disks().await?, &operator.disk_encryption().await?))
 }
 
-pub(super) async fn list(context: &Context, arguments: DiskList) -> Result<(), Failure> {
+pub(crate) async fn list(context: &Context, arguments: DiskList) -> Result<(), Failure> {
     let mut servers = context.operator.disks().await?;
     if let Some(wanted) = &arguments.server {
         servers = vec![find(&servers, wanted)?];
@@ -178,7 +178,7 @@ fn room_warning(disk: &DiskInfo, held: u64, largest: u64, free: u64) -> Option<S
     })
 }
 
-pub(super) async fn drain(context: &Context, arguments: DiskDrain) -> Result<(), Failure> {
+pub(crate) async fn drain(context: &Context, arguments: DiskDrain) -> Result<(), Failure> {
     let servers = context.operator.disks().await?;
     let server = find(&servers, &arguments.server)?;
     let (number, disk) = find_disk(&server, &arguments.disk)?;

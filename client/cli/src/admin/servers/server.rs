@@ -22,7 +22,7 @@ const NEED_FEWER_SERVERS: &str = "Alternatively, lower the replica count with `g
     `gabion admin chunk show ID` names a chunk's file; files deleted in the last few minutes still count";
 
 #[derive(Serialize)]
-pub(super) struct ServerRecord {
+pub(crate) struct ServerRecord {
     id: u32,
     name: String,
     address: String,
@@ -103,7 +103,7 @@ impl PlanRecord {
     }
 }
 
-pub(super) async fn record(context: &Context) -> Result<Vec<ServerRecord>, Failure> {
+pub(crate) async fn record(context: &Context) -> Result<Vec<ServerRecord>, Failure> {
     let (now, servers) = context.operator.servers().await?;
     Ok(servers.iter().map(|server| ServerRecord::new(server, now)).collect())
 }
@@ -364,7 +364,7 @@ mod tests {
         }
     }
 
-    pub(super) fn plan_of(condition: AdminState) -> ServerPlan {
+    pub(crate) fn plan_of(condition: AdminState) -> ServerPlan {
         ServerPlan {
             server: server(1, condition),
             chunks: 7,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use gabion_client::procedures::upgrade::{self, Readiness, State, Status};
 use gabion_client::terminal::{Columns, Failure, or_dash, text};
 
-use super::next_step;
+use crate::admin::next_step;
 use crate::args::Printing;
 use crate::args::admin::access::Applying;
 use crate::args::admin::upgrade as args;
@@ -18,7 +18,7 @@ pub(crate) async fn next(context: &Context, arguments: args::UpgradeNext) -> Res
     next_step::print(context, arguments.printing.output, step)
 }
 
-pub(super) async fn record(context: &Context) -> Result<Status, Failure> {
+pub(crate) async fn record(context: &Context) -> Result<Status, Failure> {
     Ok(upgrade::status(&context.operator).await?)
 }
 

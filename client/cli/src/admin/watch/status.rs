@@ -21,7 +21,7 @@ use crate::records::health_name;
 const CLEAR: &str = "\u{1b}[2J\u{1b}[H";
 
 #[derive(Serialize)]
-pub(super) struct StatusRecord {
+pub(crate) struct StatusRecord {
     cluster: String,
     answered_by: u64,
     leader: Option<u64>,
@@ -86,14 +86,14 @@ struct FullStatusRecord<'a> {
 }
 
 #[derive(Serialize)]
-pub(super) struct MasterRecord {
-    pub(super) id: u64,
-    pub(super) role: &'static str,
+pub(crate) struct MasterRecord {
+    pub(crate) id: u64,
+    pub(crate) role: &'static str,
     voter: bool,
-    pub(super) raft_address: String,
+    pub(crate) raft_address: String,
     client_address: String,
     matched: Option<u64>,
-    pub(super) lag: Option<u64>,
+    pub(crate) lag: Option<u64>,
 }
 
 #[derive(Serialize)]
@@ -113,7 +113,7 @@ struct ServerRecord {
 }
 
 impl MasterRecord {
-    pub(super) fn new(master: &MasterInfo, status: &Overview) -> Self {
+    pub(crate) fn new(master: &MasterInfo, status: &Overview) -> Self {
         let role = match status.leader {
             Some(leader) if leader == master.id => "leader",
             _ if !master.voter => "learner",
@@ -153,7 +153,7 @@ impl ServerRecord {
 }
 
 impl StatusRecord {
-    pub(super) fn new(status: &Overview) -> Self {
+    pub(crate) fn new(status: &Overview) -> Self {
         let programs = &status.details.programs;
         let master = |info: &MasterInfo| WithProgram::new(MasterRecord::new(info, status), programs.of_master(info.id));
         let server = |info: &ServerInfo| WithProgram::new(ServerRecord::new(info), programs.of_server(info.server));
@@ -246,7 +246,7 @@ async fn ask_status(context: &Context, overview: Option<Overview>) -> Result<Ask
 }
 
 /// Returns what `gabion admin status -o json` prints.
-pub(super) async fn record(context: &Context) -> Result<serde_json::Value, Failure> {
+pub(crate) async fn record(context: &Context) -> Result<serde_json::Value, Failure> {
     serde_json::to_value(full_record(&ask_status(context, None).await?)).map_err(Failure::defect)
 }
 

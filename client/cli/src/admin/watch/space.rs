@@ -35,7 +35,7 @@ struct Sample {
     bytes_used: u64,
 }
 
-pub(super) async fn run(context: &Context, printing: PrintingSizes) -> Result<(), Failure> {
+pub(crate) async fn run(context: &Context, printing: PrintingSizes) -> Result<(), Failure> {
     let asked = async {
         Ok((
             context.operator.space_breakdown().await?,
@@ -91,7 +91,7 @@ struct Tree {
     parts: TreeParts,
 }
 
-pub(super) async fn tree(context: &Context, path: FsPath, printing: PrintingSizes) -> Result<(), Failure> {
+pub(crate) async fn tree(context: &Context, path: FsPath, printing: PrintingSizes) -> Result<(), Failure> {
     let asked = async { Ok(context.operator.tree_space(&path).await?) };
     let space = context.until_stopped(Box::pin(asked)).await?;
     let tree = |path: String, parts: TreeParts| Tree {

@@ -12,7 +12,7 @@ use crate::context::Context;
 use crate::print::print_table;
 
 #[derive(Serialize)]
-pub(super) struct StatusRecord {
+pub(crate) struct StatusRecord {
     servers: Vec<ServerRecord>,
 }
 
@@ -87,7 +87,7 @@ impl ServerRecord {
     }
 }
 
-pub(super) async fn record(context: &Context) -> Result<StatusRecord, Failure> {
+pub(crate) async fn record(context: &Context) -> Result<StatusRecord, Failure> {
     let servers = context.operator.inventories().await?;
     Ok(StatusRecord {
         servers: servers.iter().map(ServerRecord::new).collect(),

@@ -5,7 +5,7 @@ use gabion_protocol::{ErrorCode, ServerId};
 
 /// Returns the last of `servers` that has the name `wanted`, or else the one with that number. In the masters' lists the
 /// last is the newest. Fails if there is none.
-pub(super) fn find_server<'a, T>(
+pub(crate) fn find_server<'a, T>(
     servers: &'a [T],
     identity: fn(&T) -> (ServerId, &str),
     wanted: &str,

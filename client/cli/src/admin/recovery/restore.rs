@@ -9,7 +9,7 @@ use gabion_protocol::ErrorCode;
 use gabion_protocol::messages::master::RestoreStatus;
 use serde::Serialize;
 
-use super::missing_files::{self, MissingRecord};
+use crate::admin::chunks::missing_files::{self, MissingRecord};
 use crate::args::admin::recovery::{self, RestoreFinish};
 use crate::context::Context;
 

@@ -1,0 +1,7 @@
+//! Commands about keys, encryption and the audit trail.
+
+pub(super) mod audit;
+pub(crate) mod key;
+mod key_limits;
+pub(super) mod root;
+pub(super) mod tls;
