@@ -415,6 +415,7 @@ impl Handle {
             appends: parked.appends,
             has_edited: parked.has_edited,
             has_overwritten: parked.has_overwritten,
+            has_ended_draft: false,
             refusal: parked.refusal.map(Errno::from_raw),
             reported: parked.reported,
             reported_by_sync: parked.reported_by_sync,

@@ -34,7 +34,7 @@ impl Worker for VersionExpirer {
             return Ok(());
         }
         if let Some(ended) = self.ended {
-            let shortest_ms = read_many(master.raft.stale_view().await, |view| expiry::shortest_ms(view)).await?;
+            let shortest_ms = read_many(master.raft.stale_view().await, |view| Ok(expiry::shortest_ms(view)?)).await?;
             let pause = shortest_ms.map(|ms| Duration::from_millis(ms / 10).min(PAUSE_MAX));
             if pause.is_none_or(|pause| monotonic() < ended + pause) {
                 return Ok(());
