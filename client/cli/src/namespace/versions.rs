@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
+use gabion_client::procedures::mirror;
 use gabion_client::terminal::{Columns, Failure, Format, Output, Tally, or_dash, print, text, time};
 use gabion_client::versions::{
     DefaultRetention, Governance, Retention, RetentionMode, RetentionPeriod, VersionChange, VersionId, VersionInfo,
@@ -52,7 +53,17 @@ async fn enable(context: &Context, enable: Enable) -> Result<(), Failure> {
             .changes
             .push(VersionChange::ObjectLock(default).into());
     }
-    update(context, &enable.path, options).await
+    update(context, &enable.path, options).await?;
+    let (top, _) = context.client.resolve(&enable.path).await?;
+    for end in mirror::list(&context.client).await? {
+        if end.info().path != top && top.holds(&end.info().path) {
+            let name = text::printable(&end.info().state.name);
+            context.say(&format!(
+                "warning: the mirror {name} copies only current files, and cannot switch or fail back; mirror all of {top} instead"
+            ));
+        }
+    }
+    Ok(())
 }
 
 async fn expire(context: &Context, expire: Expire) -> Result<(), Failure> {
@@ -149,6 +160,7 @@ struct StatusRecord {
     object_lock: bool,
     default_mode: Option<RetentionMode>,
     default_days: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     expire_after_ms: Option<u64>,
 }
 
@@ -174,7 +186,7 @@ async fn status(context: &Context, status: Status) -> Result<(), Failure> {
         expire_after_ms,
     };
     let shown = format!(
-        "directory          {}\nversioning         {}\nobject lock        {}\ndefault retention  {}\nexpire after       {}\n",
+        "directory          {}\nversioning         {}\nobject lock        {}\ndefault retention  {}\n{}",
         or_dash(record.directory.as_deref().map(text::printable)),
         record.versioning,
         if record.object_lock { "enabled" } else { "off" },
@@ -183,7 +195,10 @@ async fn status(context: &Context, status: Status) -> Result<(), Failure> {
             text::count(default.period.days(), "day"),
             default.mode
         ))),
-        or_dash(expire_after_ms.map(|ms| Span::from_millis(ms).to_string())),
+        expire_after_ms.map_or_else(String::new, |ms| format!(
+            "expire after       {}\n",
+            Span::from_millis(ms)
+        )),
     );
     print_text(status.printing.output, &record, &shown)
 }
