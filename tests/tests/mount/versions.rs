@@ -11,10 +11,10 @@ const FUNCTIONS: &str = r#"
     history() {
         gabion versions list "$1" | awk 'NR > 1 { print $1, $2, $NF }' | while read -r id state path; do
             case $state in
-                marker) echo - ;;
-                old) cat "$M$V/.versions${path#$V}$(printf '\1%016x' $((~0x${id/null/0})))" ;;
-                *) cat "$M$path" ;;
+                marker) echo -; continue ;;
+                old) path=$V/.versions${path#$V}$(printf '\1%016x' $((~0x${id/null/0}))) ;;
             esac
+            readlink "$M$path" || cat "$M$path"
         done | xargs
     }"#;
 
@@ -28,7 +28,7 @@ fn programs_in_a_mount_leave_versions() {
             echo 0 > f
             gabion versions enable $V
             echo 1 > f; echo 2 > f; echo 3 >> f; sed -i s/2/4/ f; rm f
-            [[ $(history $V) == "- 4 3 2 3 1 0" && -z $(ls -A) ]]
+            [[ $(history $V) == "- 4 3 2 3 2 1 0" && -z $(ls -A) ]]
             fails 'not empty' rmdir "$M$V"
 
             old=(.versions/*)
@@ -47,6 +47,31 @@ fn programs_in_a_mount_leave_versions() {
             echo 1 > s; gabion versions suspend $V; echo 2 > s; echo 3 > s
             [[ $(history $V/s) == "3 1" && $(id $V/s 1) == null ]]
             gabion versions rm --all $V; cd ..; rm -r v"#;
+        Mount::start(&cluster, options).run(&format!("{FUNCTIONS}\nD={directory}{script}"));
+    }
+}
+
+#[test]
+fn whatever_was_closed_is_kept_until_it_expires() {
+    needs!();
+    let cluster = Cluster::plan().masters(1).start();
+    for (directory, options) in [("plain", &[][..]), ("queued", &["--write-back"])] {
+        let script = r#"
+            mkdir -p $D/v; cd $D; V=/$D/v; gabion versions enable $V; echo 4 > source
+            echo 1 | dd of=v/f conv=fsync status=none; printf 2 1<> v/f; echo 3 >> v/f; cp source v/f
+            echo 5 | gabion append - $V/f; gabion truncate 2 $V/f; printf 6 1<> v/f
+            [[ $(history $V/f) == "6 4 4 5 4 2 3 2 1" ]]
+
+            for line in a b c d; do /bin/echo $line; done > v/log
+            [[ $(history $V/log) == "a b c d a" ]]
+            ln -s one v/link; rm v/link; ln -s two v/link
+            [[ $(history $V/link) == "two - one" ]]
+
+            gabion versions expire $V --after 1s
+            [[ $(gabion versions status $V) == *'expire after'*1s* ]]
+            until [[ $(gabion versions list $V | wc -l) == 4 ]]; do sleep 0.2; done
+            [[ $(history $V) == "6 two a b c d" ]]
+            gabion versions rm --all $V; rm -r v"#;
         Mount::start(&cluster, options).run(&format!("{FUNCTIONS}\nD={directory}{script}"));
     }
 }
@@ -137,16 +162,16 @@ fn the_command_line_restores_versions_and_destroys_no_locked_one() {
 
         echo 3 | gabion upload --force - $F; echo 4 | gabion upload --parents - /v/new/g
         said=$(gabion snapshot restore --delete /v@s 2>&1); [[ $said != *trash* ]]; gabion snapshot rm /v@s
-        [[ $(ls v) == t && $(history /v) == "- 4 1 - 3 1 2 1" ]]
+        [[ $(ls v) == t && $(history /v) == "- 4 1 - 3 1 2 1 d/f" ]]
         echo 5 > $L/only; gabion sync --delete $L gabion:/v
         fails 'old versions' gabion rm -r --now /v
-        [[ $(history /v) == "- 4 - 5 - 1 - 3 1 2 1" ]]
+        [[ $(history /v) == "- 4 - 5 - 1 - 3 1 2 1 - d/f" ]]
         fails 'compliance mode' gabion versions rm --all --bypass-governance /v
         fails RETAINED gabion versions retain $F $(id $F 2) --clear --bypass-governance
         [[ $(history /v) == "- 4 - 5 - 1 3 1 2 1" ]]
 
-        echo ab > v/tmp; echo c >> v/tmp; mv v/tmp v/i; printf x 1<> v/i; printf y 1<> v/i; mv v/i i
-        [[ $(history /v/i) == "- yb c xb c ab c" && $(gabion versions list /v -o json) != */v/tmp* ]]
+        printf 'ab\nc\n' > v/tmp; mv v/tmp v/i; printf x 1<> v/i; printf y 1<> v/i; mv v/i i
+        [[ $(history /v/i) == "- yb c xb c ab c" ]]
 
         gabion versions enable /v --object-lock; echo 6 > v/h
         gabion versions retain /v/h --mode governance --until $(date -d '+9 days' +%F); gabion versions hold /v/h

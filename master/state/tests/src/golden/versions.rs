@@ -26,3 +26,33 @@ pub(super) fn all(golden: &mut Golden) {
     golden.line("refusals.versions", &gabion_protocol::messages::encode(&refusals));
     golden.line("refusals.versions.unfinished_move", &gabion_protocol::messages::encode(&UnfinishedMove));
 }
+
+#[test]
+fn closed_drafts_and_expiries_keep_their_bytes() {
+    use gabion_protocol::keys::hex;
+    use gabion_protocol::messages::encode;
+    use gabion_protocol::messages::master::VersionChange;
+    let mut file = inode(Body::File(CONTENT));
+    file.set_version(Version {
+        number: 9,
+        draft_until: Some(StateTime(5)),
+        is_closed: true,
+        ..Version::default()
+    });
+    assert_eq!(hex(&encode(&file.versions)), "0102090000000001050000");
+    assert!(
+        Inode::decode(&file.encode())
+            .unwrap()
+            .stored_version()
+            .unwrap()
+            .is_closed
+    );
+    assert_eq!(hex(&VersionExpiryKey(Ino(2)).encode()), "510000000000000002");
+    assert_eq!(VersionExpiry { after_ms: 7 }.encode(), [1, 7]);
+    assert_eq!(
+        encode(&[VersionChange::EndDraft, VersionChange::Expiry(Some(7))]),
+        [5, 6, 1, 7]
+    );
+    let (versions, wall_ms) = (vec![Ino(2)], 3);
+    assert_eq!(Command::ExpireVersions { versions, wall_ms }.encode(), [1, 41, 1, 2, 6]);
+}

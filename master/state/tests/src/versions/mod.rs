@@ -2,10 +2,12 @@
 //!
 //! | module | subject |
 //! |---|---|
+//! | `closed` | closed drafts, symlinks and expiry, compared with a model, from feature level 6 on |
 //! | `imports` | versions that keep the time which they had in another store |
 //! | `limit` | the operator's limit on retentions and on the locks of snapshots |
 //! | `model` | random commands of three keys under a jumping clock, compared with a list of versions for each path |
 //! | `moves` | renames of directories, in one step and in several |
+//! | `neighbours` | the quotas of subdirectories, the settings in snapshots, and the files of a gateway |
 //! | `ordinary` | hard links, long names, forecasts of writes, the trash and copies, from feature level 5 on |
 //! | `objects` | the locks of S3 keys that end in a slash, and the encoding of rewritten objects |
 //! | `restores` | the permissions of removed directories, entries inside the trash, and the right to a history |
@@ -24,10 +26,12 @@ use gabion_state::read::key_listing::Budget;
 use super::*;
 use crate::access::{grant, identity};
 
+mod closed;
 mod imports;
 mod limit;
 mod model;
 mod moves;
+mod neighbours;
 mod objects;
 mod ordinary;
 mod restores;

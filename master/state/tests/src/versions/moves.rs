@@ -264,3 +264,14 @@ fn a_move_does_not_merge_a_private_directory_into_an_open_one() {
     world.finish_move(source, "/v/e");
     assert!(world.exists("/v/e/z.~2~/secret"));
 }
+
+#[test]
+fn a_directory_with_many_entries_keeps_its_inode() {
+    let mut world = World::upgraded();
+    let files = world.fill("/v/old/flat", ENTRIES_MAX + 100).len();
+    let (top, flat) = (world.ino("/v/old"), world.ino("/v/old/flat"));
+    world.finish_move(top, "/v/new");
+    assert_eq!((world.ino("/v/new"), world.ino("/v/new/flat")), (top, flat));
+    assert_eq!(world.ids().len(), 3 * files);
+    world.machine.check();
+}

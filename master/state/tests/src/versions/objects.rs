@@ -156,7 +156,7 @@ fn only_the_old_version_of_a_rewritten_object_keeps_the_encoding() {
 }
 
 impl World {
-    fn stat(&self, at: &str, filter: &AttributeFilter) -> Metadata {
+    pub(super) fn stat(&self, at: &str, filter: &AttributeFilter) -> Metadata {
         read::metadata::stat(&self.machine.rows, Ino::ROOT, &path(at), filter).unwrap()
     }
 

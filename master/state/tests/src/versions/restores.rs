@@ -386,3 +386,29 @@ fn only_a_history_grant_reaches_into_a_parent_in_the_trash() {
     assert_eq!(world.restore_within("/v/dd/f", "/v/d/f"), Err(ErrorCode::NotFound));
     world.restore_within("/v/d/f", "/v/d/f").unwrap();
 }
+
+#[test]
+fn directories_that_differ_only_in_an_attribute_are_remembered_apart() {
+    let mut world = World::upgraded();
+    let mut times = Vec::new();
+    for value in [b"1", b"2", b"3"] {
+        world.put("/v/d/f", value).unwrap();
+        let (name, value) = ("security.NTACL".to_owned(), value.to_vec());
+        let set = AttributeChange::Set {
+            name,
+            value: value.clone(),
+        };
+        world.update("/v/d", vec![set]).unwrap();
+        times.push((world.wall_ms, value));
+        world.wall_ms += 1000;
+        for at in ["/v/d/f", "/v/d"] {
+            world.act(at, EditAction::Remove).unwrap();
+        }
+        world.wall_ms += 1000;
+    }
+    for (at_ms, value) in times {
+        let found =
+            read::former_directories::find(&world.machine.rows, &path("/v/d"), KeptIn::Versions, at_ms).unwrap();
+        assert_eq!(found.attributes.extended, [("security.NTACL".to_owned(), value)]);
+    }
+}

@@ -56,3 +56,24 @@ pub(crate) fn takeover() -> Vec<String> {
     ];
     [lines("query", &queries.map(|query| master::Query::Mirror(Box::new(query)))), lines("master response", &answers.map(master::Response::Mirror))].concat()
 }
+
+#[test]
+fn the_repair_of_copies_keeps_its_bytes() {
+    use crate::ids::{ChunkId, Timeline, VolumeId};
+    use master::mirrors::{LostExtent, MirrorAnswer, MirrorEnd, MirrorQuery};
+    let (end, after) = (MirrorEnd { root: Ino(4), id: 7 }, Some(vec![19]));
+    assert_eq!(encode(&MirrorQuery::LostExtents { end, after }), [8, 4, 7, 1, 1, 19]);
+    let chunk = ChunkId {
+        volume: VolumeId(0),
+        timeline: Timeline(1),
+        counter: 2,
+    };
+    let lost = LostExtent {
+        chunk,
+        chunk_offset: 3,
+        file: Ino(5),
+        offset: 6,
+    };
+    let bytes = [&[10, 1][..], &encode(&chunk), &[3, 5, 6, 0]].concat();
+    assert_eq!(encode(&MirrorAnswer::LostExtents(vec![lost], None)), bytes);
+}

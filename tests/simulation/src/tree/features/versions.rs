@@ -29,6 +29,8 @@ pub(super) struct Versions {
     promised: Vec<(String, Bytes)>,
     /// The permanent versions that have been read, by path and number.
     seen: BTreeMap<(String, u64), Bytes>,
+    /// Those of them that were current. If one has only just been closed, it may get another name without being kept.
+    current: Vec<(String, u64)>,
 }
 
 pub(super) async fn change(tree: &Tree, change: VersionChange) {
@@ -75,6 +77,9 @@ impl Feature for Versions {
             ..
         }: &Record,
     ) {
+        if !matches!(call.action, Action::Upload(_) | Action::Rewrite(_)) {
+            self.current.drain(..).for_each(|key| _ = self.seen.remove(&key));
+        }
         if !has_succeeded || !facts.contains(Self::NAME) || facts.contains(SUSPENDED) {
             return;
         }
@@ -112,6 +117,7 @@ impl Versions {
     /// Checks that no version is missing, and returns the paths and contents of all.
     async fn audit(&mut self, tree: &Tree) -> Vec<(String, Bytes)> {
         let (mut found, mut earlier) = (Vec::new(), std::mem::take(&mut self.seen));
+        self.current.clear();
         for (file, version) in tree
             .site
             .versions("")
@@ -125,6 +131,7 @@ impl Versions {
                 None => tree.site.read_version(&file, version.id()).await,
             };
             if version.id() != VersionId::Null && !version.is_draft {
+                self.current.extend((!version.is_old).then(|| key.clone()));
                 self.seen.insert(key, content.clone());
             }
             found.push((file, content));

@@ -388,3 +388,87 @@ fn a_swap_displaces_the_mirror_even_if_a_round_runs_between_the_renames() {
     act(&mut source, MirrorAction::AcceptMove);
     assert_eq!(displacement(&source), None);
 }
+
+#[test]
+fn a_repair_covers_the_versions_and_copies_in_the_directory_and_no_others() {
+    let (mut source, mut target) = pair_at(6);
+    source.change_versions("/m", VersionChange::Enable);
+    put(&mut source, "/m/f", b"data");
+    source.change_versions("/m/f", VersionChange::EndDraft);
+    target.follow(&mut source);
+    source.write_at("/m/f", 4, b"more").unwrap();
+    for to in ["/m/copy", "/outside"] {
+        let sources = vec![path("/m/f")];
+        let edit = mutation(Ino::ROOT, to, EditAction::Compose { sources }).edit;
+        source.run(ClientCommand::Edit(Box::new(edit))).unwrap();
+    }
+    source.lose("/m/f");
+    let lost = |world: &World| {
+        let (mut all, mut after) = (Vec::new(), None::<Vec<u8>>);
+        loop {
+            let (page, next) = damage::lost_extents(&world.machine.rows, world.end(), after.as_deref()).unwrap();
+            all.extend(page.into_iter().map(|extent| (extent.file, extent.offset)));
+            let Some(next) = next else { return all };
+            after = Some(next);
+        }
+    };
+    let (mut copies, outside) = (lost(&source), source.inode_at("/outside"));
+    assert_eq!(copies.len(), 3);
+    copies.push((outside, 0));
+    let chunk_outside = |world: &World| {
+        key::require(&world.machine.rows, &ExtentKey::at(outside, 0))
+            .unwrap()
+            .chunk
+    };
+    let before = chunk_outside(&source);
+    let EditAction::Write(RangeChanges { chunk: Some(chunk), .. }) = source.write(0, b"data") else {
+        unreachable!("a write has a chunk");
+    };
+    let (snapshot, file) = (source.mirror().base, source.inode_at("/m/f"));
+    let replacement = Box::new(Replacement {
+        snapshot,
+        file,
+        offset: 0,
+        chunk,
+    });
+    source.act(MirrorAction::RepairWithCopies(replacement, copies)).unwrap();
+    assert_eq!((lost(&source), chunk_outside(&source)), (Vec::new(), before));
+    assert_eq!(source.read(Ino::ROOT, "/m/copy"), b"datamore");
+    source.machine.check();
+}
+
+#[test]
+fn only_the_source_of_a_mirror_can_become_part_of_a_versioned_directory() {
+    let (mut source, mut target) = pair_at(6);
+    let end = source.end();
+    for world in [&mut source, &mut target] {
+        world.run(mkdir("/above")).unwrap();
+    }
+    source.change_versions("/above", VersionChange::Enable);
+    source.run(rename("/m", "/above/m", false)).unwrap();
+    let mut act = |action| source.run(ClientCommand::Mirror(Box::new(MirrorCommand { end, action })));
+    act(MirrorAction::Offer).unwrap();
+    act(MirrorAction::Demote).unwrap_err();
+
+    target.run(mkdir("/above/t")).unwrap();
+    let (root, peer) = (target.inode_at("/above/t"), target.mirror().peer);
+    let action = MirrorAction::Create(NewMirror {
+        name: "t".to_owned(),
+        role: MirrorRole::Target,
+        peer,
+        max_lag_ms: 1,
+        adopts: false,
+    });
+    let end = MirrorEnd { root, id: 8 };
+    target
+        .run(ClientCommand::Mirror(Box::new(MirrorCommand { end, action })))
+        .unwrap();
+    let (path, change) = (path("/above"), VersionChange::Enable.into());
+    let refusal = target
+        .run(ClientCommand::ChangeAttributes { path, change })
+        .unwrap_err();
+    assert_eq!(
+        refusal,
+        Refusal::Mirror(gabion_state::reply::MirrorRefusal::InVersioned)
+    );
+}

@@ -1,0 +1,250 @@
+//! Predicts the versions of files that are closed, of symlinks, and of a directory whose old versions expire.
+
+use gabion_protocol::messages::master::{DRAFT_MS, PUBLISH_MS};
+use gabion_state::versions::expiry::Scan;
+
+use super::*;
+use crate::random::Random;
+
+const KEEP_MS: u64 = 5 * DRAFT_MS;
+
+#[derive(Debug, Clone, Default)]
+struct Version {
+    /// The content or the target; `None` for a delete marker.
+    text: Option<String>,
+    is_symlink: bool,
+    /// Until when a write may supersede it, and until when a rename may.
+    open_until: u64,
+    unpublished_until: u64,
+    /// When it became old.
+    archived: Option<u64>,
+}
+
+/// The versions of one path, the oldest first.
+#[derive(Debug, Default)]
+struct History(Vec<Version>);
+
+impl History {
+    fn current(&self) -> Option<Version> {
+        self.0.last().filter(|version| version.archived.is_none()).cloned()
+    }
+
+    fn archive(&mut self, now: u64) {
+        self.0
+            .iter_mut()
+            .for_each(|version| _ = version.archived.get_or_insert(now));
+    }
+
+    fn mark(&mut self, now: u64, is_symlink: bool) {
+        self.archive(now);
+        self.0.push(Version {
+            is_symlink,
+            archived: Some(now),
+            ..Version::default()
+        });
+    }
+
+    /// Adds a delete marker unless the newest version is one.
+    fn cover(&mut self, now: u64) {
+        if let Some(newest) = self.0.last().filter(|newest| newest.text.is_some()) {
+            self.mark(now, newest.is_symlink);
+        }
+    }
+
+    fn add(&mut self, now: u64, text: Option<String>, is_symlink: bool) {
+        if is_symlink && self.0.last().is_some_and(|newest| !newest.is_symlink) {
+            self.cover(now);
+        }
+        self.archive(now);
+        self.0.push(Version {
+            text,
+            is_symlink,
+            ..Version::default()
+        });
+    }
+}
+
+impl World {
+    pub(super) fn upgraded() -> Self {
+        let mut world = Self::ordinary();
+        world.reach(6);
+        world
+    }
+
+    fn symlink(&mut self, at: &str, target: &str) {
+        let link = EditAction::Link {
+            target: target.to_owned(),
+            replace: true,
+            parents: true,
+            modified_ms: None,
+        };
+        self.act(at, link).unwrap();
+    }
+
+    /// Does what the leader does in one scan for expired versions.
+    fn expire(&mut self) {
+        let (mut scan, wall_ms) = (Scan::default(), self.wall_ms);
+        while let Some(versions) = scan.advance(&self.machine.rows, wall_ms).unwrap() {
+            self.machine
+                .apply(&Command::ExpireVersions { versions, wall_ms })
+                .0
+                .unwrap();
+        }
+    }
+
+    /// Lists the key, the content or target, and the kind of each version that a query with these `attributes` sees.
+    fn described(&self, attributes: AttributeFilter, limit: u32) -> Vec<(String, Option<String>, bool)> {
+        let query = KeyQuery {
+            attributes,
+            limit,
+            ..KeyQuery::default()
+        };
+        let describe = |ListedVersion { key, metadata, .. }| {
+            let found = metadata.unwrap();
+            let (version, target) = (found.version_info().unwrap(), found.entry.target());
+            let content = || String::from_utf8(self.read(&self.stored_at(&format!("/v/{key}"), version.id()))).unwrap();
+            let text = (!version.is_marker).then(|| target.map_or_else(content, str::to_owned));
+            (key, text, target.is_some())
+        };
+        self.list(query, UNLIMITED).into_iter().map(describe).collect()
+    }
+}
+
+fn step(world: &mut World, keys: &mut BTreeMap<String, History>, random: &mut Random, text: String) {
+    let [key, other] = [(); 2].map(|()| keys.keys().nth(random.below(keys.len())).unwrap().clone());
+    let (at, now, history) = (&format!("/v/{key}"), world.machine.now().0, keys.get_mut(&key).unwrap());
+    let current = history.current();
+    match (random.below(12), current) {
+        (0 | 1, current) if current.as_ref().is_none_or(|version| !version.is_symlink) => {
+            world.put(at, text.as_bytes()).unwrap();
+            history.add(now, Some(text), false);
+        }
+        (2, _) => {
+            world.symlink(at, &text);
+            history.add(now, Some(text), true);
+        }
+        (3..=5, Some(version)) if !version.is_symlink => {
+            world.write(at, text.as_bytes(), None).unwrap();
+            history.0.pop_if(|_| now < version.open_until);
+            history.add(now, Some(text), false);
+            let draft = history.0.last_mut().unwrap();
+            (draft.open_until, draft.unpublished_until) = (now + DRAFT_MS, now + DRAFT_MS);
+        }
+        (6, Some(version)) => {
+            world.change(at, VersionChange::EndDraft).unwrap();
+            if let Some(draft) = history.0.last_mut().filter(|_| now < version.open_until) {
+                (draft.open_until, draft.unpublished_until) = (0, version.open_until.min(now + PUBLISH_MS));
+            }
+        }
+        (7, Some(version)) => {
+            world.act(at, EditAction::MoveToTrash).unwrap();
+            history.mark(now, version.is_symlink);
+        }
+        (8, Some(version)) if other != key => {
+            let to = path(&format!("/v/{other}"));
+            let (above, _) = to.parent_and_name().unwrap();
+            let _ = world.run(mkdir(above.as_str()));
+            world.run(rename(at, to.as_str(), true)).unwrap();
+            match history.0.pop_if(|_| now < version.unpublished_until) {
+                Some(_) => history.cover(now),
+                None => history.mark(now, version.is_symlink),
+            }
+            keys.get_mut(&other).unwrap().add(now, version.text, version.is_symlink);
+        }
+        // S3 deletes no symlink.
+        (9, current) => {
+            world.act(at, EditAction::Version(VersionAction::AddMarker)).unwrap();
+            let symlink = history.0.pop_if(|_| current.is_some_and(|version| version.is_symlink));
+            history.mark(now, false);
+            history.0.extend(symlink);
+        }
+        (10, _) => {
+            // The wall clock does not count.
+            world.wall_ms += [0, DAY_MS as i64][random.below(2)];
+            world.expire();
+            for History(versions) in keys.values_mut() {
+                versions.retain(|version| version.archived.is_none_or(|since| now < since + KEEP_MS));
+            }
+        }
+        _ => world.wait([1, PUBLISH_MS, DRAFT_MS, KEEP_MS / 2][random.below(4)]),
+    }
+}
+
+#[test]
+fn closed_files_and_symlinks_keep_their_versions_until_they_expire() {
+    for seed in 0..scaled(40) {
+        println!("seed {seed}");
+        let (mut world, mut random) = (World::upgraded(), Random(seed.into()));
+        world.change("/v", VersionChange::Expiry(Some(KEEP_MS))).unwrap();
+        let mut keys = BTreeMap::from(["a".repeat(250), "b".into(), "d/e".into()].map(|key| (key, History::default())));
+        for number in 0..120 {
+            step(&mut world, &mut keys, &mut random, format!("{number:03}"));
+            world.machine.check();
+            let all = keys.iter().flat_map(|(key, History(versions))| {
+                let newest_first = versions.iter().rev();
+                newest_first.map(|version| (key.clone(), version.text.clone(), version.is_symlink))
+            });
+            let (mut expected, limit) = (Vec::from_iter(all), 1 + random.below(9) as u32);
+            assert_eq!(world.described(AttributeFilter::None.and_symlinks(), limit), expected);
+            expected.retain(|(.., is_symlink)| !is_symlink);
+            assert_eq!(world.described(AttributeFilter::None, limit), expected);
+        }
+    }
+}
+
+#[test]
+fn a_symlink_from_before_the_upgrade_is_kept_when_its_directory_moves() {
+    let mut world = World::ordinary();
+    world.run(mkdir("/v/d")).unwrap();
+    let target = "old".to_owned();
+    world.act("/v/d/link", EditAction::Symlink { target }).unwrap();
+    world.reach(6);
+    let version = |key: &str, text: Option<&str>| (key.to_owned(), text.map(str::to_owned), true);
+    let all = |world: &World| world.described(AttributeFilter::None.and_symlinks(), 1);
+    assert_eq!(all(&world), [version("d/link", Some("old"))]);
+    world.run(rename("/v/d", "/v/e", false)).unwrap();
+    let old = Some("old");
+    assert_eq!(
+        all(&world),
+        [version("d/link", None), version("d/link", old), version("e/link", old)]
+    );
+    world.machine.check();
+}
+
+#[test]
+fn an_expiry_needs_the_manage_right_and_spares_locked_versions() {
+    let mut world = World::upgraded();
+    world.change("/v", VersionChange::ObjectLock(None)).unwrap();
+    let retained = retain(Some((RetentionMode::Governance, world.wall_ms + DAY_MS as i64)), false);
+    for (at, lock) in [("/v/held", VersionChange::LegalHold(true)), ("/v/retained", retained)] {
+        world.put(at, b"1").unwrap();
+        world.put(at, b"2").unwrap();
+        world.change(at, lock).unwrap();
+        world.act(at, EditAction::MoveToTrash).unwrap();
+    }
+    for file in world.fill("/v/many", 600) {
+        world.act(&file, EditAction::MoveToTrash).unwrap();
+    }
+    world.use_key("writer");
+    assert_eq!(
+        world.change("/v", VersionChange::Expiry(Some(1))),
+        Err(ErrorCode::WrongRole)
+    );
+    world.use_key("manager");
+    world.change("/v", VersionChange::Expiry(Some(1))).unwrap();
+    world.wait(1);
+    world.expire();
+    assert_eq!(world.ids().len(), 4);
+    assert_eq!(
+        [world.history("/v/held"), world.history("/v/retained")],
+        [["-", "2"]; 2]
+    );
+    world.wall_ms += 2 * DAY_MS as i64;
+    world.wait(2 * DAY_MS);
+    world.change("/v", VersionChange::Expiry(None)).unwrap();
+    world.expire();
+    assert_eq!(world.ids().len(), 4);
+    world.change("/v", VersionChange::Expiry(Some(1))).unwrap();
+    world.expire();
+    assert_eq!((world.ids().len(), world.history("/v/held").len()), (2, 2));
+}
