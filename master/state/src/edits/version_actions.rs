@@ -7,8 +7,9 @@ use gabion_protocol::path::FsPath;
 
 use crate::access::{inodes, protection};
 use crate::cluster::retention_limit;
-use crate::features::versions::{archive, large_moves, large_restores, retention, rules, succession};
+use crate::features::versions::{archive, large_moves, retention, rules, succession};
 use crate::history::slot::{self, Found, Slot};
+use crate::migrate::large_restores;
 use crate::namespace::{names, trash, trash_guards};
 use crate::read::metadata;
 use crate::store::invocation::Purpose;

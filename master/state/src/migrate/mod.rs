@@ -6,11 +6,14 @@
 //! | module | subject |
 //! |---|---|
 //! | `commands` | the older forms of logged commands |
+//! | `large_restores`, `restore_cursors` | taking a directory out of the trash in several commands, and how far that has come |
 //! | `levels` | the rules that the feature levels up to 5 have added |
 //! | `old_rows` | the older encodings of inodes and totals |
 //! | `plain_commands` | the commands that edits have replaced |
 
 pub(crate) mod commands;
+pub(crate) mod large_restores;
 pub(crate) mod levels;
 pub(crate) mod old_rows;
 pub(crate) mod plain_commands;
+pub(crate) mod restore_cursors;

@@ -16,7 +16,6 @@
 //! | `trash_rule`, `trash_guards` | what goes to the trash; who may get around it |
 //! | [`trash_space`] | giving entries up when space is lacking |
 //! | `trashed_trees`, `removed_directories` | the entries inside a directory in the trash; the permissions of removed directories |
-//! | `restore_cursors` | how far a directory has left the trash |
 //! | [`unlinked`], `reclaim` | removed files that clients may still read; deleting them in bounded steps |
 //! | `hard_links`, `exchange` | further names for a file; swapping two entries |
 //! | [`audit`] | who removed, replaced or renamed what |
@@ -35,7 +34,6 @@ pub(super) mod permissions;
 pub(super) mod quotas;
 pub(super) mod reclaim;
 pub(super) mod removed_directories;
-pub(super) mod restore_cursors;
 pub(super) mod revisions;
 pub(super) mod snapshots;
 pub(super) mod symlinks;

@@ -13,7 +13,6 @@ use gabion_protocol::limits;
 use gabion_protocol::messages::master::{AuditAction, TrashCause, TrashId, TrashRef};
 use gabion_protocol::path::FsPath;
 
-use super::restore_cursors::Cursor;
 use super::symlinks::{self, FinalSymlink};
 use super::totals::Weight;
 use super::trash_rows::count;
@@ -22,6 +21,7 @@ use super::trashed_trees::{self, Found};
 use super::{audit, entries, names, trash_guards, trash_rule, unlinked};
 use crate::access::paths::{self, Need};
 use crate::migrate::levels::{Added, predates};
+use crate::migrate::restore_cursors::Cursor;
 use crate::store::assertions::deduct;
 use crate::store::key::{
     self, ClockKey, DentryKey, Inode, InodeKey, Key as _, KeyOnly, ReclaimKey, TrashKey, TrashPathKey, TrashRecord,

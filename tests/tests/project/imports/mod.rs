@@ -102,7 +102,7 @@ fn the_state_machine_never_imports_from_a_later_layer() {
         "history",
         "access",
         "cluster",
-        "namespace",
+        "namespace migrate/restore_cursors.rs",
         "files",
         "features/mod.rs features/mirror_guard.rs",
         "features/versions",
@@ -118,7 +118,7 @@ fn the_state_machine_never_imports_from_a_later_layer() {
         "features/schedules",
         "features/mirrors",
         "read",
-        "edits",
+        "edits migrate/large_restores.rs",
         "apply migrate",
         "check lib.rs",
     ];

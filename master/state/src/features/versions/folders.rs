@@ -15,7 +15,7 @@ use crate::store::reply::VersionRefusal;
 use crate::store::tx::{ApplyError, Tx};
 
 /// The attribute that makes a directory a folder.
-pub(super) const MARKER: &str = "s3.directory";
+pub(crate) const MARKER: &str = "s3.directory";
 
 pub(crate) fn can_be_locked(tx: &Tx<'_>) -> bool {
     !tx.predates(Added::FolderLocks)

@@ -11,7 +11,6 @@
 //! | `succession` | the number and the retention of a new version; delete markers |
 //! | `imports` | versions that keep the time which they had in another store |
 //! | `trees`, `large_moves`, `stand_ins` | moving a directory in one command, and in several |
-//! | `large_restores` | taking a directory out of the trash in several commands |
 //! | `successors` | handing the attributes and the settings of a directory to the one that takes its entries |
 //! | `drafts` | when a file that is still being written needs no old version |
 //! | [`expiry`] | deleting old versions by their age |
@@ -32,7 +31,6 @@ pub mod expiry;
 pub(crate) mod folders;
 pub(crate) mod imports;
 pub(crate) mod large_moves;
-pub(crate) mod large_restores;
 pub(crate) mod object_metadata;
 pub(crate) mod retention;
 pub(crate) mod rules;
@@ -41,7 +39,7 @@ pub(crate) mod stand_ins;
 pub(crate) mod succession;
 pub(crate) mod successors;
 pub(crate) mod transfer;
-mod trees;
+pub(crate) mod trees;
 
 pub use crate::history::slot::Slot;
 pub use crate::history::version_index::{archives_within, compliance_until};

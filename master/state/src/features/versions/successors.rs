@@ -11,7 +11,7 @@ use crate::store::key::{
 use crate::store::rows::RowsError;
 use crate::store::tx::{ApplyError, Tx};
 
-pub(super) fn change_attributes(
+pub(crate) fn change_attributes(
     tx: &mut Tx<'_>,
     directory: Ino,
     change: impl FnOnce(&mut Attributes),
@@ -23,7 +23,7 @@ pub(super) fn change_attributes(
 }
 
 /// Creates the directory `name` in `parent`, with the mode, the time and the attributes of `source`.
-pub(super) fn create(tx: &mut Tx<'_>, source: Ino, (parent, name): (Ino, &str)) -> Result<Ino, RowsError> {
+pub(crate) fn create(tx: &mut Tx<'_>, source: Ino, (parent, name): (Ino, &str)) -> Result<Ino, RowsError> {
     let successor = entries::make(tx, parent, name, 0, 0)?;
     take_mode_and_time(tx, source, successor)?;
     if let Some(original) = tx.get(&AttributesKey(source))? {
@@ -33,7 +33,7 @@ pub(super) fn create(tx: &mut Tx<'_>, source: Ino, (parent, name): (Ino, &str)) 
 }
 
 /// Gives `successor` the mode and the time of `source`. Its inode holds that time, while new entries change the time in its total.
-pub(super) fn take_mode_and_time(tx: &mut Tx<'_>, source: Ino, successor: Ino) -> Result<(), RowsError> {
+pub(crate) fn take_mode_and_time(tx: &mut Tx<'_>, source: Ino, successor: Ino) -> Result<(), RowsError> {
     let (inode, total) = (tx.require(&InodeKey(source))?, tx.require(&TotalKey(source))?);
     let modified = total.modified().unwrap_or_else(|| inode.modified());
     names::set_mode_and_time(tx, successor, Some(inode.mode), Some(modified))
@@ -50,7 +50,7 @@ pub(crate) fn take_settings(tx: &mut Tx<'_>, source: Ino, (successor, path): (In
 }
 
 /// Makes `successor` show the time from [`take_mode_and_time`] again, now that it has all its entries.
-pub(super) fn reset_time(tx: &mut Tx<'_>, successor: Ino) -> Result<(), RowsError> {
+pub(crate) fn reset_time(tx: &mut Tx<'_>, successor: Ino) -> Result<(), RowsError> {
     let modified = tx.require(&InodeKey(successor))?.modified();
     names::set_mode_and_time(tx, successor, None, Some(modified))
 }

@@ -12,17 +12,17 @@ use crate::store::rows::RowsError;
 use crate::store::tx::{ApplyError, Tx};
 
 /// The regular files and the symlinks of a tree, each with its paths from the top.
-pub(super) type Files = BTreeMap<Ino, Vec<String>>;
+pub(crate) type Files = BTreeMap<Ino, Vec<String>>;
 
 /// What a command may still move. A file counts once for each of its names, because each of them may need a copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Budget {
+pub(crate) struct Budget {
     entries: u64,
     extents: u64,
 }
 
 impl Budget {
-    pub(super) const FULL: Self = Self {
+    pub(crate) const FULL: Self = Self {
         entries: VERSIONED_MOVE_ENTRIES_MAX as u64,
         extents: VERSION_EXTENTS_MAX as u64,
     };
@@ -36,7 +36,7 @@ impl Budget {
 
     /// Returns what is left after moving the entry `top` with all below it, and the files that this concerns. Returns `None` if the
     /// budget is too small.
-    pub(super) fn after_moving(mut self, tx: &Tx<'_>, top: Ino) -> Result<Option<(Self, Files)>, RowsError> {
+    pub(crate) fn after_moving(mut self, tx: &Tx<'_>, top: Ino) -> Result<Option<(Self, Files)>, RowsError> {
         let total = tx.get(&TotalKey(top))?.unwrap_or_default();
         if total.files.saturating_add(total.directories) >= self.entries {
             return Ok(None);

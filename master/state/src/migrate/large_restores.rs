@@ -1,6 +1,6 @@
 //! Takes a directory out of the trash in several commands. One cannot give all its files a version, or merge it into an existing tree.
 //!
-//! Each command moves the next entries into the directory at the destination. An entry whose path is taken stays in the trash, with the
+//! Only the clients of 0.4.0 ask for this. Each command moves the next entries into the directory at the destination. An entry whose path is taken stays in the trash, with the
 //! directories above it.
 //!
 //! Invariants: each entry is either in the trash or at its new path; a directory has its former permissions before it gets an entry.
@@ -10,13 +10,13 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::VERSIONED_MOVE_ENTRIES_MAX as ENTRIES_MAX;
 use gabion_protocol::path::FsPath;
 
-use super::folders;
-use super::successors::{self, change_attributes};
-use super::trees::Budget;
+use super::restore_cursors::{self, Cursor};
 use crate::access::paths::Need;
+use crate::features::versions::folders;
+use crate::features::versions::successors::{self, change_attributes};
+use crate::features::versions::trees::Budget;
 use crate::history::slot::{self, Slot};
 use crate::namespace::entries::join;
-use crate::namespace::restore_cursors::{self, Cursor};
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::namespace::totals::{self, Weight};
 use crate::namespace::trashed_trees::{self, Found};

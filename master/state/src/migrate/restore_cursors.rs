@@ -2,7 +2,7 @@
 
 use gabion_protocol::ids::Ino;
 
-use super::trashed_trees::Found;
+use crate::namespace::trashed_trees::Found;
 use crate::store::key::{AttributesKey, Revision};
 use crate::store::rows::RowsError;
 use crate::store::tx::Tx;
