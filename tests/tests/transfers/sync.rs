@@ -114,9 +114,17 @@ fn trees_become_alike_in_both_directions() {
     up(&["--delete"]).run().ok();
     check(0);
     let trash = cluster.gabion().args(["trash", "list", "-o", "json"]).run().ok().json();
-    assert_eq!(
-        trash["total_entries"], 2,
-        "what sync removes on the cluster can be restored"
+    let count = |cause: &str| {
+        trash["entries"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .filter(|entry| entry["cause"] == cause)
+            .count()
+    };
+    assert!(
+        count("removed") == 2 && count("replaced") > 0,
+        "what sync removes or replaces can be restored: {trash}"
     );
 
     // The other way, into a tree with things of its own.

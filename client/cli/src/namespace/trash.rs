@@ -7,7 +7,7 @@ use gabion_client::Removed;
 use gabion_client::terminal::{Columns, Failure, Table, Tally, or_dash, print, text, time};
 use gabion_protocol::access::Right;
 use gabion_protocol::config::Span;
-use gabion_protocol::messages::master::{TrashEntry, TrashId, TrashPage};
+use gabion_protocol::messages::master::{TrashCause, TrashEntry, TrashId, TrashPage};
 use gabion_protocol::process::wall_ms;
 use gabion_protocol::{ErrorCode, FsPath};
 use rustix::termios::isatty;
@@ -44,6 +44,7 @@ struct Record {
     /// When it will be deleted, by the clock of this machine.
     goes: String,
     goes_in_ms: u64,
+    cause: TrashCause,
 }
 
 impl Record {
@@ -58,8 +59,13 @@ impl Record {
             removed: text::rfc3339(entry.removed_ms),
             goes: text::rfc3339(after(now_ms, left)),
             goes_in_ms: Span(left).millis(),
+            cause: cause(entry),
         }
     }
+}
+
+fn cause(entry: &TrashEntry) -> TrashCause {
+    entry.origin.as_ref().map_or(TrashCause::Removed, |origin| origin.cause)
 }
 
 fn after(now_ms: i64, left: Duration) -> i64 {
@@ -88,6 +94,15 @@ pub(crate) async fn list(context: &Context, list: TrashList) -> Result<(), Failu
         total_bytes: totals.map_or_else(|| records.iter().map(|one| one.bytes).sum(), |totals| totals.bytes),
     };
     print(list.printing.output, &listing, &records, || table(&page, &list, now_ms))?;
+    for loss in &page.given_up {
+        let (directory, last) = (
+            text::printable(loss.directory.as_str()),
+            time::local(loss.last_removed_ms),
+        );
+        context.say(&format!(
+            "for lack of space, the trash has given up entries below {directory} that it got until {last}"
+        ));
+    }
     if page.keep_ms == 0 {
         context.say(
             "the trash is disabled on this cluster (`cluster.trash` is 0s), so removed files are deleted permanently",
@@ -105,6 +120,7 @@ fn table(page: &TrashPage, list: &TrashList, now_ms: i64) -> Table {
     let columns = match list.long {
         true => columns
             .numbers("entries", below)
+            .words("cause", |one| cause(one).to_string())
             .words("removed", |one| time::local(one.removed_ms))
             .words("goes", |one| time::local(after(now_ms, left(page, one)))),
         false => columns.words("goes in", |one| text::span(left(page, one))),
@@ -218,9 +234,9 @@ ID  KIND     SIZE  GOES IN      PATH
 ";
         assert_eq!(table(&page(), &list("gabion trash list"), 0).to_string(), expected);
         let expected = "\
-ID  KIND        SIZE  ENTRIES  REMOVED                    GOES                       PATH
-12  file  1288490189        -  2020-09-13 12:26:40+00:00  2020-09-13 13:27:40+00:00  /d/a\\u{1b}
- 9  dir   1288490189        2  2020-09-13 12:26:40+00:00  2020-09-14 12:26:39+00:00  /d
+ID  KIND        SIZE  ENTRIES  CAUSE    REMOVED                    GOES                       PATH
+12  file  1288490189        -  removed  2020-09-13 12:26:40+00:00  2020-09-13 13:27:40+00:00  /d/a\\u{1b}
+ 9  dir   1288490189        2  removed  2020-09-13 12:26:40+00:00  2020-09-14 12:26:39+00:00  /d
 ";
         let long = list("gabion trash ls -l --bytes");
         assert_eq!(
@@ -233,7 +249,7 @@ ID  KIND        SIZE  ENTRIES  REMOVED                    GOES                  
     fn json_is_pinned() {
         let page = page();
         let record = Record::new(&page.entries[1], left(&page, &page.entries[1]), 1_600_000_000_000);
-        let expected = r#"{"id":9,"path":"/d","kind":"directory","bytes":1288490189,"entries":2,"removed":"2020-09-13T12:26:40Z","goes":"2020-09-14T12:26:39Z","goes_in_ms":86399000}"#;
+        let expected = r#"{"id":9,"path":"/d","kind":"directory","bytes":1288490189,"entries":2,"removed":"2020-09-13T12:26:40Z","goes":"2020-09-14T12:26:39Z","goes_in_ms":86399000,"cause":"removed"}"#;
         assert_eq!(serde_json::to_string(&record).unwrap(), expected);
     }
 
