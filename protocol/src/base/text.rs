@@ -31,6 +31,14 @@ pub fn span(took: Duration) -> String {
     }
 }
 
+/// Formats a time in UTC, to the millisecond: `2027-01-31T14:00:00.123Z`.
+#[must_use]
+pub fn exact_time(millis_since_1970: i64) -> String {
+    jiff::Timestamp::from_millisecond(millis_since_1970)
+        .unwrap_or_default()
+        .to_string()
+}
+
 /// Formats a number with its noun, whose plural must be regular: `1 file`, `3 files`, `2 directories`.
 #[must_use]
 pub fn count(number: u64, noun: &str) -> String {

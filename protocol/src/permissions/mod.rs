@@ -5,15 +5,18 @@
 
 mod acl;
 mod check;
+mod guards;
 mod intent;
 mod linux;
 mod new_mode;
+mod past;
 #[cfg(test)]
 mod tests;
 mod text;
 
 pub use acl::{Acl, Class};
 pub use check::{Account, READ, SEARCH, WRITE};
+pub use guards::{Guard, PastAccess};
 pub use intent::{Destination, Intent, Lost, decide};
 pub use linux::{LINUX_ACCESS_ACL, LINUX_DEFAULT_ACL};
 pub use new_mode::{NewMode, USUAL_UMASK};

@@ -91,7 +91,11 @@ impl Master {
                 let issuer = self.issuer(asker);
                 let open = reading("read", query, grantor, move |view, query| {
                     let read::Opened { place, name, handle } = read::open(view, Some(query.base), &query.path)?;
-                    let metadata = Box::new(metadata::of_place(view, &name, &place, &query.filter)?);
+                    let path = place
+                        .at
+                        .map(|_| read::absolute(view, handle.base, &handle.path))
+                        .transpose()?;
+                    let metadata = Box::new(metadata::of_found(view, &name, (&place, path.as_ref()), &query.filter)?);
                     if !metadata.entry.is_file() {
                         let path = query.path.clone();
                         return Err(Refusal::IsDirectory { path }.into());

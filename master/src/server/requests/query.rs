@@ -111,7 +111,11 @@ impl Master {
         };
         let reads_many = matches!(
             query,
-            Query::List { .. } | Query::Trash { .. } | Query::TrashBelow { .. } | Query::Snapshots { .. }
+            Query::List { .. }
+                | Query::Trash { .. }
+                | Query::TrashBelow { .. }
+                | Query::History { .. }
+                | Query::Snapshots { .. }
         );
         let read: Read = match query {
             Query::Stat { path } => at_path("find", path, |view, path| read::stat(view, path).map(Response::Entry)),
@@ -157,6 +161,9 @@ impl Master {
                 let mut page = read::trash_below(view, path, after.clone(), LIST_PAGE_MAX)?;
                 page.more |= cut_trash(&mut page.entries);
                 Ok(Response::Trash(page))
+            }),
+            Query::History { path, part } => at_path("list the history of", path, move |view, path| {
+                read::earlier_states::page(view, path, &part).map(|(path, page)| Response::History { path, page })
             }),
             Query::Trashed { what } => Box::new(move |view| {
                 let found = read::trashed(view, &what).map(Response::TrashEntry);
@@ -391,6 +398,7 @@ fn path_of(query: &mut Query) -> Option<&mut FsPath> {
         | Query::GrowthLeft { path, .. }
         | Query::FormerDirectory { path, .. }
         | Query::RemovedDirectories { path, .. }
+        | Query::History { path, .. }
         | Query::Resolve { path }
         | Query::Place { path } => Some(path),
         _ => None,

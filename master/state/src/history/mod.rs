@@ -9,6 +9,7 @@
 //! | `prune` | deletes the old values that no pin sees any more |
 //! | `read` | finds the value as of a revision |
 //! | `tracking` | records which entries have changed |
+//! | `trail` | records the former names and the last places of inodes |
 //! | `diff` | compares a directory at two revisions |
 //! | `lookup`, `subdirectories` | reads that commands and queries share |
 //! | `version_index`, `slot` | find the versioned directory above a path, and the versions at that path |
@@ -24,6 +25,7 @@ pub(crate) mod settings;
 pub(crate) mod slot;
 pub(crate) mod subdirectories;
 pub(super) mod tracking;
+pub(crate) mod trail;
 pub(crate) mod version_index;
 
 pub(super) use read::{get, require, scan, scan_some};

@@ -7,7 +7,7 @@ use gabion_protocol::path::FsPath;
 use super::totals::{self, Weight};
 use super::{arrival, unlinked};
 use crate::chunks;
-use crate::history::{pins, version_index};
+use crate::history::{pins, trail, version_index};
 use crate::store::assertions::deduct;
 use crate::store::invocation::Purpose;
 use crate::store::key::{
@@ -122,6 +122,7 @@ pub(crate) fn attach(tx: &mut Tx<'_>, parent: Ino, name: &str, ino: Ino, mut ino
     if inode.changed_ms.is_none() {
         inode.born = inode.born.or(inode.placed);
     }
+    trail::arrive(&mut inode);
     let dentry = Dentry {
         ino,
         directory: inode.is_directory(),
@@ -163,6 +164,7 @@ pub(crate) fn detach_entry(
         version_index::count_tree(tx, entry.parent, ino, deduct)?;
     }
     inode.remove_name(entry, tx.moment());
+    trail::leave(tx, &mut inode, (entry.parent, &entry.name));
     Ok((inode, weight))
 }
 
@@ -231,6 +233,8 @@ pub(crate) fn duplicate(tx: &mut Tx<'_>, ino: Ino, inode: &Inode, path: &FsPath)
     if tx.command.purpose == Purpose::Forecast {
         return Ok((number, copy));
     }
+    let lives_on = tx.is_upgraded() && !unlinked::is_kept_open(tx.rows(), ino, tx.now())?;
+    trail::copy(tx, (lives_on.then_some(ino), inode), path, &mut copy)?;
     for (row, extent) in key::scan_prefix::<ExtentKey>(tx.rows(), &ExtentKey::prefix(ino), usize::MAX)? {
         chunks::add_reference(tx, extent.chunk)?;
         tx.put(&ExtentKey::at(number, row.offset), &Extent { since, ..extent });

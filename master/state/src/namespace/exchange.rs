@@ -7,6 +7,7 @@ use super::symlinks::{self, FinalSymlink};
 use super::{audit, names, trash_guards};
 use crate::access::paths::Need;
 use crate::access::protection;
+use crate::history::trail;
 use crate::store::key::InodeKey;
 use crate::store::reply::{Outcome, Refusal};
 use crate::store::tx::{ApplyError, Tx};
@@ -32,7 +33,8 @@ pub(crate) fn run(tx: &mut Tx<'_>, path: &FsPath, other: &FsPath) -> Result<Outc
             protection::require_to_move(tx, from, ino)?;
         }
         trash_guards::note_move(tx, from, to)?;
-        let (inode, weight) = names::unlink(tx, from, ino)?;
+        let (mut inode, weight) = names::unlink(tx, from, ino)?;
+        trail::rename(tx, &mut inode, from)?;
         tx.put(&InodeKey(ino), &inode);
         moves.push((ino, weight, from, to));
     }

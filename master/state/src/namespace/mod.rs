@@ -11,6 +11,7 @@
 //! | `quotas` | limits on a directory, and the space that writes in progress reserve |
 //! | `link_credits` | counting a file with hard links once in each quota |
 //! | `snapshots` | names for a directory's content at one revision |
+//! | `snapshot_search` | what a path was in the snapshots of the directories above it |
 //! | `displacement` | directories whose mirror or schedule no longer covers their former path |
 //! | `trash` | removals that can be undone |
 //! | `trash_rule`, `trash_guards` | what goes to the trash; who may get around it |
@@ -35,6 +36,7 @@ pub(super) mod quotas;
 pub(super) mod reclaim;
 pub(super) mod removed_directories;
 pub(super) mod revisions;
+pub(super) mod snapshot_search;
 pub(super) mod snapshots;
 pub(super) mod symlinks;
 pub(super) mod targets;

@@ -17,7 +17,7 @@ use super::unlinked::{self, Top};
 use super::{audit, removed_directories, trash_guards, trash_rule};
 use crate::access::paths::{self, Need};
 use crate::access::{inodes, protection};
-use crate::history::lookup;
+use crate::history::{lookup, trail};
 use crate::store::hooks::{Departure, Intent};
 use crate::store::key::{Body, Content, Dentry, DentryKey, Inode, InodeKey, Total, TotalKey};
 use crate::store::reply::{Outcome, Refusal};
@@ -140,6 +140,7 @@ pub(crate) fn rename(tx: &mut Tx<'_>, from: &FsPath, to: &FsPath, replace: bool)
         make_way(tx, source, target, to, replace)?;
     }
     let (mut inode, weight) = entries::detach(tx, from, source.ino)?;
+    trail::rename(tx, &mut inode, from)?;
     tx.hooks()
         .unnamed(tx, from, source.ino, &mut inode, Departure::Moved(Some(to)))?;
     if !weight.fits(to) {

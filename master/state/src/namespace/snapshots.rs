@@ -2,7 +2,8 @@
 //!
 //! A snapshot is a name, a directory and a revision; nothing is copied. Before a value changes, it is stored in history
 //! (`history::preserve`), from where the snapshot reads it (`history::read`). A snapshot belongs to the directory
-//! itself: it moves with the directory, and is read at `DIRECTORY/.snapshot/NAME/…`.
+//! itself: it moves with the directory, and is read at `DIRECTORY/.snapshot/NAME/…`. Each directory below it shows its
+//! own part of the snapshot in the same way (`snapshot_search`).
 //!
 //! A directory that has snapshots, or holds one that has, cannot be removed, because its snapshots could not be reached
 //! and would still take space. HDFS has the same rule; the user removes the snapshots first, or keeps the directory.
@@ -25,11 +26,12 @@ use crate::access::paths::{self, Need};
 use crate::access::room;
 use crate::cluster::{events, retention_limit};
 use crate::history::pins::{self, Origin};
-use crate::history::{self, lookup};
+use crate::history::{self, lookup, trail};
 use crate::store::client_command::{ClientCommand, rules};
 use crate::store::hooks::Intent;
 use crate::store::key::{
-    self, Deadline, Inode, InodeKey, Key, Revision, Snapshot, SnapshotDeadlines, SnapshotKey, SnapshotRef, TotalKey,
+    self, Deadline, Inode, InodeKey, Key, Revision, Snapshot, SnapshotAuthorKey, SnapshotDeadlines, SnapshotKey,
+    SnapshotRef, TotalKey,
 };
 use crate::store::refusal::SnapshotRefusal;
 use crate::store::reply::{Outcome, Refusal};
@@ -82,8 +84,8 @@ impl Place {
 pub(crate) enum ResolvedEntry {
     /// A file, directory or symlink: live, or as of a revision.
     Entry(Place),
-    /// The virtual directory that lists the snapshots of the directory `root`.
-    List { root: Ino },
+    /// The virtual directory at `path`, which lists the snapshots of the directory `root` and of those above it.
+    List { root: Ino, path: FsPath },
 }
 
 /// Refuses a client's command if it would change something in a snapshot, or create something under the reserved name.
@@ -131,7 +133,7 @@ fn entry_at_end(rows: &dyn Rows, way: ResolvedPath, reach: Reach) -> Result<Reso
             is_bare: reach == Reach::Ancestor,
             ..Place::read(rows, dentry.ino, at)?.named(way.directory, way.path.name().unwrap_or_default())
         })),
-        PathEnd::Snapshots { root } => Ok(ResolvedEntry::List { root }),
+        PathEnd::Snapshots { root } => Ok(ResolvedEntry::List { root, path: way.path }),
         PathEnd::Missing(path) => Err(Refusal::NotFound { path }.into()),
         PathEnd::Blocked(path) => Err(Refusal::NotDirectory { path }.into()),
     }
@@ -160,7 +162,15 @@ pub(crate) fn create(tx: &mut Tx<'_>, path: &FsPath, name: &str, wall_ms: i64) -
     }
     room::require_for_snapshot(tx)?;
     let snapshot = insert(tx, &row, wall_ms, SnapshotDeadlines::default())?;
+    if let Some(author) = trail::author(tx).filter(|_| tx.is_upgraded()) {
+        tx.put(&author_key(&row), &author);
+    }
     Ok(Outcome::Snapshot(info(tx.rows(), &row, snapshot)?))
+}
+
+fn author_key(row: &SnapshotKey) -> SnapshotAuthorKey {
+    let (root, name) = (row.root, row.name.clone());
+    SnapshotAuthorKey { root, name }
 }
 
 /// Takes the snapshot `row`, whose name must be free.
@@ -236,6 +246,7 @@ pub(crate) fn delete(tx: &mut Tx<'_>, row: &SnapshotKey, snapshot: Snapshot, wal
     let Snapshot { moment, deadlines, .. } = snapshot;
     check_unlocked(&snapshot, tx.clocks(wall_ms))?;
     tx.delete(row);
+    tx.remove(&author_key(row))?;
     Ok(pins::remove(
         tx,
         SnapshotRef { moment, root: row.root },

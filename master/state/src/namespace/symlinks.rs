@@ -31,10 +31,11 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{LINKS_MAX, NAME_BYTES_MAX, PATH_BYTES_MAX, SNAPSHOT_DIRECTORY, WALK_NAMES_MAX};
 use gabion_protocol::path::FsPath;
 
+use super::snapshot_search::Trace;
 use crate::access::past;
 use crate::access::paths::Need;
 use crate::history::{self, slot};
-use crate::store::key::{self, Body, Dentry, DentryKey, InodeKey, Revision, SnapshotKey};
+use crate::store::key::{Body, Dentry, DentryKey, InodeKey, Revision};
 use crate::store::reply::Refusal;
 use crate::store::rows::{Rows, Symlinks};
 use crate::store::tx::ApplyError;
@@ -308,16 +309,19 @@ impl<'a> Walk<'a> {
 
     /// Enters the snapshot `name` of the directory `root`. Returns `None` if there is none.
     fn enter_snapshot(&mut self, root: Ino, name: Cow<'a, str>) -> Result<Option<Dentry>, ApplyError> {
-        let row = SnapshotKey {
-            root,
-            name: name.clone().into_owned(),
+        let live = &self.way[..self.way.len() - 1];
+        let trace = Trace {
+            names: live.iter().map(|(name, _)| &**name).collect(),
+            inodes: [Ino::ROOT]
+                .into_iter()
+                .chain(live.iter().map(|(_, ino)| *ino))
+                .collect(),
         };
-        self.way.push((name, root));
-        let found = key::get(self.rows, &row)?;
-        let Some(snapshot) = found.filter(|found| self.now.is_none_or(|now| found.moment < now)) else {
-            return Ok(None);
-        };
-        self.at = Some(snapshot.moment);
+        let found = trace.snapshot(self.rows, &name)?;
+        let found = found.filter(|found| self.now.is_none_or(|now| found.at < now));
+        self.way.push((name, found.as_ref().map_or(root, |found| found.ino)));
+        let Some(found) = found else { return Ok(None) };
+        self.at = Some(found.at);
         self.bottom = self.way.len();
         Ok(Some(self.standing()))
     }

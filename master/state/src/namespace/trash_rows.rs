@@ -8,6 +8,7 @@ use gabion_protocol::path::FsPath;
 
 use super::totals::Weight;
 use super::unlinked;
+use crate::history::trail;
 use crate::store::key::{
     self, Inode, Key as _, Revision, TrashKey, TrashPath, TrashPathKey, TrashRecord, TrashTerms, TrashTermsKey,
     TrashTotal, TrashTotalKey,
@@ -37,7 +38,7 @@ pub(crate) struct Departed<'a> {
 pub(crate) fn insert(
     tx: &mut Tx<'_>,
     Departed { path, directory, cause }: Departed<'_>,
-    (ino, inode): (Ino, Inode),
+    (ino, mut inode): (Ino, Inode),
     (original, since): (Option<FileVersion>, Option<StateTime>),
     wall_ms: i64,
 ) -> Result<(), RowsError> {
@@ -62,6 +63,7 @@ pub(crate) fn insert(
         origin,
     };
     let weight = Weight::of(tx.rows(), ino, &inode)?;
+    trail::keep(tx, &mut inode)?;
     unlinked::put(tx, ino, inode, kept.deadline);
     tx.put(&path_key(&kept), &TrashPath { ino });
     tx.put(&TrashKey(ino), &kept);

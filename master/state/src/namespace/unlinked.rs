@@ -29,7 +29,7 @@ use gabion_protocol::path::FsPath;
 use super::totals::Weight;
 use crate::access::inodes;
 use crate::chunks;
-use crate::history::lookup;
+use crate::history::{lookup, trail};
 use crate::migrate::levels::Added;
 use crate::store::deadlines::{self, TICK_ROWS_MAX};
 use crate::store::key::{
@@ -427,7 +427,12 @@ pub(crate) fn put(tx: &mut Tx<'_>, ino: Ino, inode: Inode, deadline: StateTime) 
 /// Stores an inode that has lost its name. The caller must add a row that says when it is reclaimed.
 pub(super) fn unname(tx: &mut Tx<'_>, ino: Ino, mut inode: Inode) {
     let since = tx.moment();
-    inode.parent.ino = Parent::NOWHERE;
+    let directory = std::mem::replace(&mut inode.parent.ino, Parent::NOWHERE);
+    // It has stayed in its directory until that was reclaimed.
+    if directory != Parent::NOWHERE {
+        let name = inode.parent.name.clone();
+        trail::leave(tx, &mut inode, (directory, &name));
+    }
     inode.parent.since = since;
     inode.since = since;
     tx.put(&InodeKey(ino), &inode);

@@ -12,7 +12,7 @@ use gabion_protocol::path::FsPath;
 use gabion_protocol::permissions::is_shown_by_mounts;
 
 use super::handles::own_name;
-use super::{Place, ReadError, absolute, children, inode, snapshot_list};
+use super::{Place, ReadError, absolute, children, inode, past, snapshot_list};
 use crate::access::inodes;
 use crate::features::versions::transfer;
 use crate::features::write_back::backlogs;
@@ -106,6 +106,7 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
             extended: extended.collect(),
         },
         path_revisions: Vec::new(),
+        past: None,
         entries_stamp: has_stamp.then(|| rows.entries_stamp(ino)).flatten(),
         hole_bytes: holes.filter(|_| filter.wants(Computed::HoleBytes)).unwrap_or(0),
         posix: has_posix.then_some(stat),
@@ -124,6 +125,27 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
             .filter(|own| *own != DirectorySettings::default())
             .map(Box::new),
     })
+}
+
+/// Does what [`of_place`] does, and adds [`Computed::PastAccess`]. `path` is the absolute path that has led to the place, unless that
+/// was found by its number.
+///
+/// # Errors
+/// As [`stat`].
+pub fn of_found(
+    rows: &dyn Rows,
+    name: &str,
+    (place, path): (&Place, Option<&FsPath>),
+    filter: &AttributeFilter,
+) -> Result<Metadata, ReadError> {
+    let mut found = of_place(rows, name, place, filter)?;
+    if filter.wants(Computed::PastAccess) {
+        found.past = match path {
+            Some(path) => past::of_path(rows, path, place)?,
+            None => past::of_inode(rows, place)?,
+        };
+    }
+    Ok(found)
 }
 
 /// Returns the link count, the kind and the exact times of an inode. `total` is that of a directory.
@@ -165,17 +187,17 @@ pub fn of_inode(rows: &dyn Rows, ino: Ino, is_bare: bool, filter: &AttributeFilt
 pub fn stat(rows: &dyn Rows, base: Ino, path: &FsPath, filter: &AttributeFilter) -> Result<Metadata, ReadError> {
     let Some(name) = path.name() else {
         let place = inode(rows, base)?;
-        return Ok(of_place(rows, own_name(&place), &place, filter)?);
+        return of_found(rows, own_name(&place), (&place, None), filter);
     };
     let path = absolute(rows, base, path)?;
     Ok(match snapshots::resolve_visible(rows, &path, FinalSymlink::Keep)? {
         ResolvedEntry::Entry(place) => {
-            let mut found = of_place(rows, name, &place, filter)?;
+            let mut found = of_found(rows, name, (&place, Some(&path)), filter)?;
             add_path_revisions(rows, path.names(), filter, &mut found)?;
             found
         }
-        ResolvedEntry::List { root } => Metadata {
-            entry: snapshot_list(rows, root)?,
+        ResolvedEntry::List { root, path } => Metadata {
+            entry: snapshot_list(rows, root, &path)?,
             parent: Some(root),
             ..of_inode(rows, root, false, &AttributeFilter::None)?
         },
@@ -266,6 +288,13 @@ pub fn list(
     let (mut entries, mut bytes) = (Vec::with_capacity(found.len()), 0);
     for (name, place) in &found {
         let mut metadata = of_place(rows, name, place, filter)?;
+        if place.at.is_some() && filter.wants(Computed::PastAccess) {
+            metadata.past = match path.join(name) {
+                Ok(path) => past::of_path(rows, &path, place)?,
+                // No request can name this entry.
+                Err(_) => None,
+            };
+        }
         add_path_revisions(rows, path.names().chain([name.as_str()]), filter, &mut metadata)?;
         bytes += encode(&metadata).len();
         if bytes > bytes_max && !entries.is_empty() {
@@ -289,7 +318,7 @@ pub fn list_stored(
     let path = absolute(rows, query.base, &query.path)?;
     let directory = match snapshots::resolve_visible(rows, &path, FinalSymlink::Follow)? {
         ResolvedEntry::Entry(place) => place.ino,
-        ResolvedEntry::List { root } => root,
+        ResolvedEntry::List { root, .. } => root,
     };
     loop {
         let mut page = list(rows, &path, after.as_deref(), (u32::MAX, bytes_max), &query.filter)?;

@@ -2,12 +2,14 @@
 //! command.
 
 pub mod about_snapshots;
+pub mod earlier_states;
 pub(crate) mod forecast;
 pub mod former_directories;
 mod handles;
 pub mod key_listing;
 pub mod locks;
 pub mod metadata;
+pub mod past;
 pub mod rights;
 pub mod space;
 mod trash_listing;
@@ -26,12 +28,13 @@ use crate::access::inodes;
 use crate::access::paths::{self, Need};
 use crate::history;
 use crate::history::lookup::extent_before;
+use crate::namespace::snapshot_search::Trace;
 use crate::namespace::snapshots::{self, ResolvedEntry};
 use crate::namespace::symlinks::{self, FinalSymlink, PathEnd};
 use crate::namespace::{quotas, trash};
 use crate::store::key::{
     self, Chunk, ChunkKey, CountersKey, DentryKey, Extent, ExtentKey, INO_FIRST, InodeKey, Key, ReclaimKey, ReplyKey,
-    Revision, SnapshotKey, Total, TotalKey, TrashRecord, TrashTerms, TrashTermsKey,
+    Revision, Total, TotalKey, TrashRecord, TrashTerms, TrashTermsKey,
 };
 use crate::store::reply::Refusal;
 use crate::store::rows::{Rows, RowsError};
@@ -94,15 +97,15 @@ pub fn stat(rows: &dyn Rows, path: &FsPath) -> Result<Entry, ReadError> {
     let name = path.name().unwrap_or("/");
     Ok(match snapshots::resolve_visible(rows, path, FinalSymlink::Keep)? {
         ResolvedEntry::Entry(place) => place.entry(rows, name)?,
-        ResolvedEntry::List { root } => snapshot_list(rows, root)?,
+        ResolvedEntry::List { root, path } => snapshot_list(rows, root, &path)?,
     })
 }
 
-/// Returns the entry of the virtual directory that lists the snapshots of the directory `root`.
-fn snapshot_list(rows: &dyn Rows, root: Ino) -> Result<Entry, RowsError> {
+/// Returns the entry of the virtual directory that lists the snapshots of the directory `root`, and is at `path`.
+fn snapshot_list(rows: &dyn Rows, root: Ino, path: &FsPath) -> Result<Entry, RowsError> {
     let inode = key::require(rows, &InodeKey(root))?;
     let mut entry = entry(rows, SNAPSHOT_DIRECTORY, root, &inode)?;
-    entry.children = key::scan_prefix::<SnapshotKey>(rows, &SnapshotKey::prefix(root), usize::MAX)?.len() as u64;
+    entry.children = list_snapshots(rows, path, None, usize::MAX - 1)?.0.len() as u64;
     entry.length = 0;
     Ok(entry)
 }
@@ -174,7 +177,7 @@ fn children(rows: &dyn Rows, path: &FsPath, after: Option<&str>, limit: u32) -> 
         ResolvedEntry::Entry(place) if place.is_bare => return list_ancestor(rows, path, place.ino, after, limit),
         ResolvedEntry::Entry(place) if place.inode.is_directory() => (place.ino, place.at, place.inode),
         ResolvedEntry::Entry(_) => return Err(Refusal::NotDirectory { path: path.clone() }.into()),
-        ResolvedEntry::List { root } => return Ok(list_snapshots(rows, root, after, limit)?),
+        ResolvedEntry::List { path, .. } => return Ok(list_snapshots(rows, &path, after, limit)?),
     };
     let prefix = DentryKey::prefix(directory);
     let from = after.map_or_else(|| prefix.clone(), |after| key::after(&DentryKey::new(directory, after)));
@@ -245,17 +248,14 @@ fn list_ancestor(
     Ok((entries, more))
 }
 
-/// Returns a page of the snapshots of the directory `root`, each as an entry that shows the directory as it was then.
-fn list_snapshots(rows: &dyn Rows, root: Ino, after: Option<&str>, limit: usize) -> Result<Children, RowsError> {
-    let after = after.map(|after| SnapshotKey {
-        root,
-        name: after.to_owned(),
-    });
-    let mut found = key::scan_after(rows, &SnapshotKey::prefix(root), after.as_ref(), limit + 1)?;
+/// Returns a page of the list of snapshots at `path`. Each entry shows the directory that has this list, as it was then.
+fn list_snapshots(rows: &dyn Rows, path: &FsPath, after: Option<&str>, limit: usize) -> Result<Children, RowsError> {
+    let directory = path.names().take_while(|name| *name != SNAPSHOT_DIRECTORY);
+    let mut found = Trace::new(rows, directory.collect())?.snapshots(rows, after, limit + 1)?;
     let more = key::cut(&mut found, limit);
     let mut entries = Vec::with_capacity(found.len());
-    for (SnapshotKey { name, .. }, snapshot) in found {
-        entries.push((name, Place::read(rows, root, Some(snapshot.moment))?));
+    for (name, sighting) in found {
+        entries.push((name, Place::read(rows, sighting.ino, Some(sighting.at))?));
     }
     Ok((entries, more))
 }

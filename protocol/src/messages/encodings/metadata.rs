@@ -8,7 +8,7 @@ use crate::messages::master::{Age, AttributeFilter, Attributes, Computed, Direct
 use crate::messages::{decode, encode};
 
 /// The name of each field, in the order of the variants.
-const NAMES: [(Computed, &str); 12] = [
+const NAMES: [(Computed, &str); 13] = [
     (Computed::EntriesStamp, "\0entries"),
     (Computed::HoleBytes, "\0holes"),
     (Computed::Posix, "\0posix"),
@@ -17,6 +17,7 @@ const NAMES: [(Computed, &str); 12] = [
     (Computed::Versions, "\0versions"),
     (Computed::Ordinary, "\0ordinary"),
     (Computed::UserAttributes, "\0user"),
+    (Computed::PastAccess, "\0past"),
     (Computed::Age, "\0age"),
     (Computed::DirectoryUse, "\0directory-use"),
     (Computed::Settings, "\0settings"),
@@ -44,7 +45,7 @@ impl Serialize for Extended<'_> {
         let age = Some(&found.age).filter(|age| **age != Age::default());
         let directory_use = Some(&found.directory_use).filter(|reason| **reason != DirectoryUse::default());
         // All masters must store the same bytes for a reply, so the order is part of the format.
-        let values: [(Computed, Option<Vec<u8>>); 10] = [
+        let values: [(Computed, Option<Vec<u8>>); 11] = [
             (Computed::PathRevisions, numbers(&found.path_revisions)),
             (Computed::EntriesStamp, numbers(found.entries_stamp.as_slice())),
             (Computed::HoleBytes, numbers(holes.as_slice())),
@@ -52,6 +53,7 @@ impl Serialize for Extended<'_> {
             (Computed::Revision, found.revision.as_ref().map(encode)),
             (Computed::Versions, found.versions.as_ref().map(encode)),
             (Computed::UserAttributes, found.omits_user_attributes.then(Vec::new)),
+            (Computed::PastAccess, found.past.as_ref().map(encode)),
             (Computed::Age, age.map(encode)),
             (Computed::DirectoryUse, directory_use.map(encode)),
             (Computed::Settings, found.settings.as_ref().map(encode)),
@@ -80,6 +82,7 @@ fn set_field(found: &mut Metadata, name: &str, value: &[u8]) -> Option<()> {
         Computed::Revision => found.revision = decode(value).ok(),
         Computed::Versions => found.versions = decode(value).ok(),
         Computed::UserAttributes => found.omits_user_attributes = true,
+        Computed::PastAccess => found.past = Some(decode(value).ok()?),
         Computed::Age => found.age = decode(value).ok()?,
         Computed::DirectoryUse => found.directory_use = decode(value).ok()?,
         Computed::Settings => found.settings = decode(value).ok(),

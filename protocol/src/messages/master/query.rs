@@ -206,4 +206,11 @@ pub enum Query {
         /// The client's session, for which the tokens to read are signed.
         session: crate::ids::SessionId,
     },
+    /// Lists earlier states of a path. A symlink at its end is not followed. Answer: `Response::History`.
+    History {
+        /// The path, at which nothing need be now.
+        path: FsPath,
+        /// Where the page begins.
+        part: super::HistoryPart,
+    },
 }

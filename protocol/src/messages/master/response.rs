@@ -443,6 +443,13 @@ pub enum Response {
     TrashEntryInFull(TrashEntry, Option<Box<super::TrashOrigin>>),
     /// The core of the overview, and the details that were asked for.
     DetailedStatus(Box<Status>, Box<super::OverviewDetails>),
+    /// A page of a history.
+    History {
+        /// The path that was asked for, without symlinks.
+        path: FsPath,
+        /// The page.
+        page: super::HistoryPage,
+    },
 }
 
 /// A master's answer with its optional fields **[format]**.

@@ -7,6 +7,7 @@ use gabion_protocol::path::FsPath;
 
 use super::is_ordinary;
 use crate::history::slot::{Found, Slot};
+use crate::history::trail;
 use crate::namespace::totals::Weight;
 use crate::namespace::trash_rows::Departed;
 use crate::namespace::{audit, entries, trash_rows};
@@ -38,6 +39,7 @@ pub(super) fn insert(
         draft_until: None,
         ..version
     });
+    trail::keep(tx, &mut inode)?;
     place(tx, &slot.archive_path(version.number)?, ino, inode)
 }
 

@@ -1,10 +1,11 @@
 //! Inodes (files, directories, symlinks and uploads), and the directory entries that lead to them.
 
 use gabion_protocol::ids::{ChunkId, Ino, SessionId, StateTime, UploadGeneration};
-use gabion_protocol::messages::master::{FileTime, SpecialFile, VERSIONS_DIRECTORY, Versioning};
+use gabion_protocol::messages::master::{FileTime, FormerName, SpecialFile, VERSIONS_DIRECTORY, Versioning};
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
 
+use super::trail::{LastPlace, Trail};
 use super::versions::{Version, VersionRole};
 use super::{DentryKey, Key, Revision, Value, after, decode_postcard, prefix_end, versioned};
 use crate::migrate::old_rows;
@@ -45,6 +46,9 @@ pub struct Inode {
     /// The state time at which the inode got its first name, from feature level 6 on.
     #[serde(skip)]
     pub born: Option<StateTime>,
+    /// Where the inode has been, from feature level 6 on.
+    #[serde(skip)]
+    pub trail: Option<Box<Trail>>,
 }
 
 /// The fields of an inode for hard links, special files and exact times.
@@ -75,6 +79,7 @@ impl Value for Inode {
             &self.posix,
             &self.versions,
             (self.placed, self.born),
+            &self.trail,
         );
         versioned(Self::VERSION, &fields)
     }
@@ -87,7 +92,7 @@ impl Value for Inode {
         let Some((&Self::VERSION, rest)) = bytes.split_first() else {
             return old_rows::decode_inode(bytes);
         };
-        let (mut inode, changed_ms, holes, posix, versions, (placed, born)): (Self, _, _, _, _, _) =
+        let (mut inode, changed_ms, holes, posix, versions, (placed, born), trail): (Self, _, _, _, _, _, _) =
             decode_postcard(rest)?;
         if let Body::File(content) | Body::Upload(Upload { content, .. }) = &mut inode.body {
             content.holes = holes;
@@ -98,6 +103,7 @@ impl Value for Inode {
             versions,
             placed,
             born,
+            trail,
             ..inode
         })
     }
@@ -237,6 +243,7 @@ impl Inode {
             versions: None,
             placed: None,
             born: None,
+            trail: None,
         }
     }
 
@@ -269,6 +276,37 @@ impl Inode {
     #[must_use]
     pub fn has_name(&self) -> bool {
         self.parent.ino != Parent::NOWHERE
+    }
+
+    /// Returns the place that the inode has left, if it has no name or is an old version.
+    #[must_use]
+    pub fn last_place(&self) -> Option<&LastPlace> {
+        let trail = self
+            .trail
+            .as_ref()
+            .filter(|_| !self.has_name() || self.is_old_version());
+        trail?.last_place.as_ref()
+    }
+
+    /// Returns the directory and the name that users know the inode by, or last knew it by.
+    #[must_use]
+    pub fn place(&self) -> Option<(Ino, &str)> {
+        match self.has_name() && !self.is_old_version() {
+            true => Some((self.parent.ino, &self.parent.name)),
+            false => self.last_place().map(|last| (last.directory, last.name.as_str())),
+        }
+    }
+
+    /// Returns the last few paths from which the inode was renamed.
+    #[must_use]
+    pub fn former_names(&self) -> &[FormerName] {
+        self.trail.as_ref().map_or(&[], |trail| &trail.former_names)
+    }
+
+    /// Returns whether the inode belongs to the archive of a versioned directory.
+    #[must_use]
+    pub fn is_old_version(&self) -> bool {
+        self.stored_version().is_some_and(|version| version.is_old)
     }
 
     /// Returns whether the inode has more than one name.

@@ -38,6 +38,7 @@ mod settings;
 mod table;
 mod takeover;
 mod total;
+mod trail;
 mod trash;
 mod upload;
 mod versions;
@@ -55,6 +56,7 @@ pub use erasure::{ChunkRole, ErasurePolicy, Stripe, StripeState};
 pub use extent::Extent;
 pub use field::Field;
 pub use gabion_protocol::StoragePolicy;
+pub use gabion_protocol::messages::master::Author;
 pub use health::{EventCount, HealthLog, Mute, OpenFinding, StoredEvent, UsageHistory};
 pub use history::{
     ChangedName, DirectoryPins, OldValue, PinSummary, PruneRequest, Schedule, Snapshot, SnapshotDeadlines, SnapshotRef,
@@ -76,6 +78,7 @@ pub use settings::{FileDefaults, OperatorSettings, RetentionLimit};
 pub use table::*;
 pub use takeover::{Rehearsal, Replaced, Taken, Takeover};
 pub use total::{ChangeCount, Total};
+pub use trail::{LastPlace, LastState, Trail};
 pub use trash::{
     KeptOpen, NextDirectoryExpiry, Readers, ReclaimProgress, RemovedDirectory, TrashGuard, TrashLosses, TrashPath,
     TrashRecord, Unlinked,

@@ -599,6 +599,17 @@ table! {
         /// The top of the tree.
         directory: Ino,
     } => Recount,
+
+    /// The last states of deleted inodes. These keys occur only inside those of [`Kind::History`].
+    LastState = 120: LastStateKey(Ino) => LastState,
+
+    /// Who has taken a snapshot, if a client did that at feature level 6 or later.
+    SnapshotAuthor = 121: SnapshotAuthorKey {
+        /// The directory.
+        root: Ino,
+        /// The name of the snapshot.
+        name: String,
+    } => Author,
 }
 
 /// Returns why a row does not decode as one with the key type `K`.

@@ -138,6 +138,7 @@ fn inode(body: Body) -> Inode {
         versions: None,
         placed: None,
         born: None,
+        trail: None,
     }
 }
 

@@ -14,6 +14,27 @@ pub(super) fn refusals() -> [Refusal; 3] {
     ]
 }
 
+#[test]
+#[rustfmt::skip]
+fn the_trail_of_an_inode_keeps_its_bytes() {
+    use gabion_protocol::keys::{Identity, Role, hex};
+    let guard = gabion_protocol::permissions::Guard { mode: 0o700, owner: "u".into(), group: "g".into(), acl: Some(vec![9]) };
+    let author = Author { key: Identity { role: Role::Operator, id: "r".into() }, user: Some("a".into()) };
+    let last = LastPlace {
+        directory: Ino(3), name: "f".into(), original: Some(Ino(9)), closed: Some(vec![(Ino(3), guard.clone())]),
+        archived: Some((300, Some(author.clone()))),
+    };
+    let former_names = vec![gabion_protocol::messages::master::FormerName { path: path("/a"), until: 7 }];
+    let inode = Inode { trail: Some(Box::new(Trail { former_names, last_place: Some(last) })), ..inode(Body::Directory) };
+    assert!(hex(&inode.encode()).contains("0101022f6107010301660109010103c0030175016701010901d80401030172010161"));
+    assert_eq!(Inode::decode(&inode.encode()), Ok(inode));
+    let state = LastState { guard, place: Some((Ino(3), "f".into())) };
+    assert_eq!(hex(&LastStateKey(Ino(2)).encode()), "780000000000000002");
+    assert_eq!(hex(&state.encode()), "01c0030175016701010901030166");
+    assert_eq!(hex(&SnapshotAuthorKey { root: Ino(2), name: "s".into() }.encode()), "79000000000000000273");
+    assert_eq!(hex(&author.encode()), "01030172010161");
+}
+
 #[rustfmt::skip]
 pub(super) fn all(golden: &mut Golden) {
     let now = FileTime::new(300, 7);

@@ -10,6 +10,7 @@
 //! | `neighbours` | the quotas of subdirectories, the settings in snapshots, and the files of a gateway |
 //! | `ordinary` | hard links, long names, forecasts of writes, the trash and copies, from feature level 5 on |
 //! | `objects` | the locks of S3 keys that end in a slash, and the encoding of rewritten objects |
+//! | `past` | who may read earlier states, the history of a path, and the snapshots of the directories above |
 //! | `restores` | the permissions of removed directories, entries inside the trash, and the right to a history |
 //! | `rules` | trees, links, quotas, limits and costs at feature level 4 |
 
@@ -34,6 +35,7 @@ mod moves;
 mod neighbours;
 mod objects;
 mod ordinary;
+mod past;
 mod restores;
 mod rules;
 

@@ -49,6 +49,25 @@ fn the_query_for_a_former_directory_keeps_its_bytes() {
 }
 
 #[test]
+fn a_history_keeps_its_bytes() {
+    use master::{FormerName, HistoryEvent, HistoryPage, HistoryPart, Store};
+    let page = HistoryPage {
+        states: Vec::new(),
+        former_names: vec![FormerName { path: path(), until: 7 }],
+        next: Some(HistoryPart::Versions {
+            is_below: true,
+            after: None,
+            marker: Some(false),
+        }),
+    };
+    assert_eq!(encode(&page), [0, 1, 2, b'/', b'p', 7, 1, 3, 1, 0, 1, 0]);
+    assert_eq!(
+        encode(&(Store::TrashedDirectory(Ino(9)), HistoryEvent::Renamed)),
+        [2, 9, 4]
+    );
+}
+
+#[test]
 fn the_requests_for_restores_keep_their_bytes() {
     use master::{Query, VersionAction};
     let query = Query::RemovedDirectories {

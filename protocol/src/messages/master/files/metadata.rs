@@ -9,7 +9,7 @@ use crate::messages::master::{
     Versioning,
 };
 use crate::path::FsPath;
-use crate::permissions::ACL_ATTRIBUTES;
+use crate::permissions::{ACL_ATTRIBUTES, PastAccess};
 
 /// An [`Entry`] with its version, its times, its directory and its attributes, all of one moment.
 ///
@@ -46,6 +46,8 @@ pub struct Metadata {
     pub path_revisions: Vec<u64>,
     /// Whether the attributes of [`Computed::UserAttributes`] were left out because they are large.
     pub omits_user_attributes: bool,
+    /// Who may read this, if it is in a snapshot, in the trash or an old version. Of listings, only those in snapshots have it.
+    pub past: Option<Box<PastAccess>>,
     /// See [`Self::arrived_ms`].
     pub age: Age,
     /// Why this directory exists.
@@ -71,6 +73,7 @@ impl Metadata {
             entries_stamp: None,
             path_revisions: Vec::new(),
             omits_user_attributes: false,
+            past: None,
             age: Age::default(),
             directory_use: DirectoryUse::default(),
             settings: None,
@@ -195,6 +198,8 @@ pub enum Computed {
     Ordinary,
     /// The attributes that a mount shows, if they are small. Masters of release 0.4.0 return only those that begin with `user.`.
     UserAttributes,
+    /// The field `past`.
+    PastAccess,
     /// The field `age`.
     Age,
     /// The field `directory_use`.

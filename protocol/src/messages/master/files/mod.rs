@@ -4,6 +4,7 @@ pub(super) mod attributes;
 pub(super) mod change;
 pub(super) mod edit;
 pub(super) mod handle;
+pub(super) mod history;
 pub(super) mod key_listing;
 pub(super) mod metadata;
 pub(super) mod namespace;

@@ -1,0 +1,189 @@
+//! Records where inodes have been, from feature level 6 on. `read::past` uses these records to say who may read the past.
+
+use gabion_protocol::ids::Ino;
+use gabion_protocol::limits::DEPTH_MAX;
+use gabion_protocol::messages::encode;
+use gabion_protocol::messages::master::{Author, FormerName};
+use gabion_protocol::path::FsPath;
+use gabion_protocol::permissions::{ACCESS_ACL, Guard};
+
+use super::scope::SnapshotScope;
+use super::{lookup, read};
+use crate::store::key::{
+    self, AttributesKey, Body, HistoryKey, Inode, InodeKey, Key as _, LastPlace, LastState, LastStateKey, OldValue,
+    Revision, TrashPathKey, Value as _,
+};
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::Tx;
+
+/// The most former names that an inode keeps.
+const FORMER_NAMES_MAX: usize = 4;
+/// A file that is renamed within this many milliseconds probably had a temporary name.
+const TEMPORARY_MS: u64 = 60_000;
+/// The most encoded bytes of the guards above an inode. Larger ones count as unknown.
+pub(crate) const GUARDS_BYTES_MAX: usize = 16 << 10;
+/// The bits that let everybody list a directory and pass through it. A stored mode allows no more than its ACL does.
+const OPEN_BITS: u32 = 0o555;
+
+/// Returns the permissions of `inode` as of the revision `at`.
+pub(crate) fn guard(rows: &dyn Rows, ino: Ino, inode: &Inode, at: Option<Revision>) -> Result<Guard, RowsError> {
+    let mut attributes = read::get(rows, &AttributesKey(ino), at)?.unwrap_or_default();
+    Ok(Guard {
+        mode: inode.mode,
+        acl: attributes.extended.remove(ACCESS_ACL),
+        owner: attributes.owner,
+        group: attributes.group,
+    })
+}
+
+/// Returns whether a directory with this stored `mode` may keep somebody out.
+pub(crate) fn is_closed(mode: u32) -> bool {
+    mode & OPEN_BITS != OPEN_BITS
+}
+
+/// Returns the author of the current command.
+pub(crate) fn author(tx: &Tx<'_>) -> Option<Author> {
+    tx.command.sender().map(|sender| Author {
+        key: sender.key.holder(),
+        user: sender
+            .user
+            .clone()
+            .or_else(|| Some(format!("uid {}", tx.command.actor()?.uid))),
+    })
+}
+
+/// Records that `inode` has lost `name` in `directory`, if that was its last one. An old version keeps the place that it had before.
+pub(crate) fn leave(tx: &Tx<'_>, inode: &mut Inode, (directory, name): (Ino, &str)) {
+    if tx.is_upgraded() && !inode.has_name() && !inode.is_old_version() {
+        inode.trail.get_or_insert_default().last_place = Some(LastPlace {
+            directory,
+            name: name.to_owned(),
+            original: None,
+            closed: None,
+            archived: None,
+        });
+    }
+}
+
+/// Forgets the last place of an inode that has a name again.
+pub(crate) fn arrive(inode: &mut Inode) {
+    if !inode.is_old_version()
+        && let Some(mut trail) = inode.trail.take()
+    {
+        trail.last_place = None;
+        inode.trail = (!trail.former_names.is_empty()).then_some(trail);
+    }
+}
+
+/// Gives `copy` the place that `inode` has or had at `path`. The `original` is that inode's number, unless it will soon be deleted.
+pub(crate) fn copy(
+    tx: &Tx<'_>,
+    (original, inode): (Option<Ino>, &Inode),
+    path: &FsPath,
+    copy: &mut Inode,
+) -> Result<(), RowsError> {
+    let Some((above, name)) = path.parent_and_name().filter(|_| tx.is_upgraded()) else {
+        return Ok(());
+    };
+    let directory = match inode.posix.was_linked && inode.has_name() {
+        true => lookup::descend(tx.rows(), Ino::ROOT, above.names(), None)?,
+        false => inode.place().map(|(directory, _)| directory),
+    };
+    if let Some(directory) = directory {
+        leave(tx, copy, (directory, name));
+    }
+    if let Some(place) = last_place_mut(copy) {
+        place.original = original;
+    }
+    Ok(())
+}
+
+fn last_place_mut(inode: &mut Inode) -> Option<&mut LastPlace> {
+    inode.trail.as_mut()?.last_place.as_mut()
+}
+
+/// Records who could reach `inode`, which is about to enter the trash or to become an old version.
+pub(crate) fn keep(tx: &Tx<'_>, inode: &mut Inode) -> Result<(), RowsError> {
+    let is_version = inode.is_old_version();
+    if let Some(place) = last_place_mut(inode).filter(|place| place.closed.is_none()) {
+        place.closed = closed_from(tx.rows(), place.directory)?;
+        place.archived = is_version.then(|| (tx.client_clocks().wall_ms, author(tx)));
+    }
+    Ok(())
+}
+
+/// Returns the closed ones among `directory` and those above it. Of neighbours with equal permissions, only the lowest is returned.
+fn closed_from(rows: &dyn Rows, mut directory: Ino) -> Result<Option<Vec<(Ino, Guard)>>, RowsError> {
+    let mut closed = Vec::new();
+    for _ in 0..=DEPTH_MAX {
+        let Some(inode) = key::get(rows, &InodeKey(directory))? else {
+            break;
+        };
+        if is_closed(inode.mode) {
+            closed.push((directory, guard(rows, directory, &inode, None)?));
+        }
+        if directory == Ino::ROOT {
+            closed.dedup_by(|upper, lower| upper.1 == lower.1);
+            return Ok((encode(&closed).len() <= GUARDS_BYTES_MAX).then_some(closed));
+        }
+        let Some((above, _)) = inode.place() else { break };
+        directory = above;
+    }
+    Ok(None)
+}
+
+/// Records that `inode` is being renamed from `path`. A temporary name is not worth its space, unless earlier states have it too.
+pub(crate) fn rename(tx: &Tx<'_>, inode: &mut Inode, path: &FsPath) -> Result<(), RowsError> {
+    let is_young = inode.placed.is_some_and(|placed| tx.now() < placed.plus(TEMPORARY_MS));
+    let is_temporary =
+        is_young && !inode.is_directory() && inode.stored_version().is_none() && !has_former_names(inode);
+    if !tx.is_upgraded() || is_temporary && !key::any(tx.rows(), &TrashPathKey::prefix(path.clone()))? {
+        return Ok(());
+    }
+    let names = &mut inode.trail.get_or_insert_default().former_names;
+    names.retain(|former| former.path != *path);
+    if names.len() == FORMER_NAMES_MAX {
+        names.remove(0);
+    }
+    let (path, until) = (path.clone(), tx.moment().0);
+    names.push(FormerName { path, until });
+    Ok(())
+}
+
+fn has_former_names(inode: &Inode) -> bool {
+    !inode.former_names().is_empty()
+}
+
+/// Stores the last states of those `deleted` inodes that a snapshot has. They are pruned like any old value.
+pub(super) fn remember_deleted(tx: &mut Tx<'_>, deleted: Vec<Ino>) -> Result<(), RowsError> {
+    let (mut scope, mut states) = (SnapshotScope::during_command(tx.base(), tx.rows())?, Vec::new());
+    let (since, until) = (Revision(0), tx.moment());
+    for ino in deleted {
+        if let Some(inode) = key::get(tx.base(), &InodeKey(ino))?.filter(|inode| !matches!(inode.body, Body::Upload(_)))
+            && scope.newest(ino, since..until)?.is_some()
+        {
+            states.push((ino, state_of(tx.base(), ino, &inode)?));
+        }
+    }
+    for (ino, state) in states {
+        let (key, value) = (LastStateKey(ino).encode(), state.encode());
+        tx.put(&HistoryKey { key, until }, &OldValue { since, value });
+    }
+    Ok(())
+}
+
+/// Returns the permissions and the place of `inode`, which still has its row.
+pub(crate) fn state_of(rows: &dyn Rows, ino: Ino, inode: &Inode) -> Result<LastState, RowsError> {
+    Ok(LastState {
+        guard: guard(rows, ino, inode, None)?,
+        place: inode.place().map(|(directory, name)| (directory, name.to_owned())),
+    })
+}
+
+/// Returns what [`remember_deleted`] has stored.
+pub(crate) fn deleted(rows: &dyn Rows, ino: Ino) -> Result<Option<LastState>, RowsError> {
+    let found = key::scan_prefix::<HistoryKey>(rows, &HistoryKey::prefix(LastStateKey(ino).encode()), 1)?.pop();
+    let decode =
+        |(row, old): (HistoryKey, OldValue)| LastState::decode(&old.value).map_err(|why| key::corrupt(&row.key, why));
+    found.map(decode).transpose()
+}

@@ -1,0 +1,395 @@
+//! Lists the earlier states of a path from snapshots, the trash and versions, one page at a time.
+
+use std::collections::BTreeSet;
+
+use gabion_protocol::access::Reach;
+use gabion_protocol::ids::Ino;
+use gabion_protocol::messages::encode;
+use gabion_protocol::messages::master::{
+    AttributeFilter, Author, Computed, EarlierState, FormerName, HistoryEvent, HistoryPage, HistoryPart, KeyQuery,
+    ListedVersion, Metadata, SnapshotAfter, Store, TrashCause, split_version_position, version_position,
+};
+use gabion_protocol::path::FsPath;
+use gabion_protocol::permissions::ACL_ATTRIBUTES;
+
+use super::key_listing::Budget;
+use super::past::Sides;
+use super::{Place, ReadError, metadata, trash_listing, versions};
+use crate::access::past;
+use crate::access::paths::{self, Need};
+use crate::history::lookup;
+use crate::history::slot::Slot;
+use crate::namespace::entries;
+use crate::namespace::snapshot_search::Trace;
+use crate::namespace::symlinks::{self, FinalSymlink};
+use crate::store::key::{
+    self, HistoryKey, Inode, InodeKey, Key as _, SnapshotAuthorKey, SnapshotKey, TrashKey, TrashPathKey, TrashRecord,
+    Value as _,
+};
+use crate::store::rows::{Rows, RowsError};
+use crate::store::tx::if_allowed;
+
+/// The most snapshots, entries of the trash or versions that one page examines.
+const EXAMINED_MAX: usize = 250;
+/// A page ends once its states have this many encoded bytes.
+const PAGE_BYTES: usize = 48 << 10;
+/// The most former names in a page.
+const FORMER_NAMES_MAX: usize = 16;
+
+/// Returns the page of the history of `path` that begins at `part`, and the path without symlinks. Nothing need be at that path.
+///
+/// # Errors
+/// A refusal if the key may not read `path`, or [`ReadError::Rows`].
+pub fn page(rows: &dyn Rows, path: &FsPath, part: &HistoryPart) -> Result<(FsPath, HistoryPage), ReadError> {
+    let path = symlinks::walk(rows, path, FinalSymlink::Keep)?.path;
+    if path.is_in_snapshot() || Slot::of(rows, &path)?.is_some_and(|slot| slot.is_in_archive()) {
+        return Ok((path, HistoryPage::default()));
+    }
+    let mut search = Search {
+        rows,
+        path: &path,
+        trace: Trace::new(rows, path.names().collect())?,
+        page: HistoryPage::default(),
+        bytes: 0,
+    };
+    let next = match part.clone() {
+        HistoryPart::Snapshots(after) => Some(search.snapshots(after)?),
+        HistoryPart::TrashedDirectories => Some(search.trashed_directories()?),
+        HistoryPart::Trash(after) => Some(search.trash(after)?),
+        HistoryPart::Versions {
+            is_below,
+            after,
+            marker,
+        } => search.versions(is_below, after, marker)?,
+    };
+    let page = HistoryPage { next, ..search.page };
+    Ok((path, page))
+}
+
+/// Each method that searches one part returns where the next page begins.
+struct Search<'a> {
+    rows: &'a dyn Rows,
+    path: &'a FsPath,
+    trace: Trace<'a>,
+    page: HistoryPage,
+    bytes: usize,
+}
+
+fn first_versions(is_below: bool) -> HistoryPart {
+    let (after, marker) = (None, None);
+    HistoryPart::Versions {
+        is_below,
+        after,
+        marker,
+    }
+}
+
+impl Search<'_> {
+    fn is_full(&self) -> bool {
+        self.bytes >= PAGE_BYTES
+    }
+
+    fn add(&mut self, state: EarlierState) {
+        self.bytes += encode(&state).len();
+        self.page.states.push(state);
+    }
+
+    fn add_former_name(&mut self, former: FormerName) {
+        let known = &mut self.page.former_names;
+        if known.len() < FORMER_NAMES_MAX
+            && !known.contains(&former)
+            && paths::allows(self.rows, Need::READ, &former.path)
+        {
+            known.push(former);
+        }
+    }
+
+    fn describe(&self, place: &Place, path: &FsPath, sides: Sides) -> Result<Metadata, RowsError> {
+        let filter = AttributeFilter::computed(&[Computed::Posix], ACL_ATTRIBUTES);
+        Ok(Metadata {
+            past: Some(sides.finish()),
+            ..metadata::of_place(self.rows, path.name().unwrap_or("/"), place, &filter)?
+        })
+    }
+
+    /// Describes a `place` in the trash or among the old versions, which has had `path`.
+    fn describe_kept(&mut self, place: &Place, path: &FsPath) -> Result<Option<Metadata>, RowsError> {
+        let Some(mut sides) = Sides::of_kept(self.rows, place)? else {
+            return Ok(None);
+        };
+        if path == self.path {
+            for former in place.inode.former_names() {
+                self.add_former_name(former.clone());
+            }
+        } else {
+            let above = self.trace.names.len().min(self.trace.inodes.len());
+            sides.require_listing(&self.trace.inodes[..above]);
+        }
+        self.describe(place, path, sides).map(Some)
+    }
+
+    /// Adds the paths that the renames of the live inode, and of the directories above it, have led away from.
+    fn trace_renames(&mut self) -> Result<(), RowsError> {
+        for (depth, ino) in self.trace.inodes.clone().into_iter().enumerate().rev() {
+            let (inode, renamed) = (
+                key::require(self.rows, &InodeKey(ino))?,
+                entries::prefix(self.path, depth),
+            );
+            let (path, until) = (self.path.clone(), u64::MAX);
+            let mut later = vec![FormerName { path, until }];
+            later.extend(
+                self.page
+                    .former_names
+                    .iter()
+                    .filter(|later| renamed.holds(&later.path))
+                    .cloned(),
+            );
+            for former in inode.former_names().iter().rev() {
+                for later in &later {
+                    let mut below = later.path.names().skip(depth);
+                    if let Ok(path) = below.try_fold(former.path.clone(), |path, name| path.join(name)) {
+                        let until = former.until.min(later.until);
+                        self.add_former_name(FormerName { path, until });
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the inodes on the path, and all directories that are or were above them in any snapshot.
+    fn ever_above(&self) -> Result<BTreeSet<Ino>, RowsError> {
+        let (mut found, mut unvisited) = (BTreeSet::new(), self.trace.inodes.clone());
+        while let Some(ino) = unvisited.pop() {
+            if !found.insert(ino) {
+                continue;
+            }
+            let mut states = Vec::from_iter(key::get(self.rows, &InodeKey(ino))?);
+            let prefix = HistoryKey::prefix(InodeKey(ino).encode());
+            for (row, old) in key::scan_prefix::<HistoryKey>(self.rows, &prefix, usize::MAX)? {
+                states.push(Inode::decode(&old.value).map_err(|why| key::corrupt(&row.key, why))?);
+            }
+            unvisited.extend(states.iter().flat_map(Inode::names).map(|name| name.ino));
+        }
+        Ok(found)
+    }
+
+    fn snapshots(&mut self, after: Option<SnapshotAfter>) -> Result<HistoryPart, RowsError> {
+        if after.is_none() {
+            self.trace_renames()?;
+        }
+        let (rows, mut examined) = (self.rows, 0);
+        let after = after.map(|SnapshotAfter { root, name }| SnapshotKey { root, name });
+        for root in self
+            .ever_above()?
+            .split_off(&after.as_ref().map_or(Ino(0), |after| after.root))
+        {
+            let Some(directory) = lookup::parsed_path_of(rows, root)? else {
+                continue;
+            };
+            let after = after.as_ref().filter(|after| after.root == root);
+            for (row, snapshot) in key::scan_after(rows, &SnapshotKey::prefix(root), after, EXAMINED_MAX)? {
+                for found in self.trace.in_snapshot(rows, &directory, (&row, &snapshot))? {
+                    let mut place = Place::read(rows, found.ino, Some(found.at))?;
+                    if let Some(entry) = found.way.last() {
+                        place = place.named(entry.parent, &entry.name);
+                    }
+                    let mut sides = Sides::in_snapshot(rows, &place, &found.way)?;
+                    sides.pass_through(rows, root)?;
+                    let (directory, name) = (directory.clone(), row.name.clone());
+                    self.add(EarlierState {
+                        by: key::get(
+                            rows,
+                            &SnapshotAuthorKey {
+                                root,
+                                name: name.clone(),
+                            },
+                        )?,
+                        store: Store::Snapshot { directory, name },
+                        metadata: self.describe(&place, &found.path, sides)?,
+                        path: found.path,
+                        event: match snapshot.deadlines.expiry {
+                            Some(_) => HistoryEvent::Scheduled,
+                            None => HistoryEvent::Snapshot,
+                        },
+                        time_ms: snapshot.created_ms,
+                        revision: snapshot.moment.0,
+                    });
+                }
+                examined += 1;
+                if examined == EXAMINED_MAX || self.is_full() {
+                    return Ok(HistoryPart::Snapshots(Some(SnapshotAfter { root, name: row.name })));
+                }
+            }
+        }
+        Ok(HistoryPart::TrashedDirectories)
+    }
+
+    fn add_trashed(&mut self, store: Store, ino: Ino, path: FsPath, removal: TrashRecord) -> Result<(), RowsError> {
+        let Some(metadata) = self.describe_kept(&Place::read(self.rows, ino, None)?, &path)? else {
+            return Ok(());
+        };
+        let origin = removal.origin.as_ref();
+        self.add(EarlierState {
+            store,
+            path,
+            event: match origin.map(|origin| origin.cause) {
+                Some(TrashCause::Removed) | None => HistoryEvent::Removed,
+                Some(TrashCause::Replaced | TrashCause::Truncated | TrashCause::Overwritten) => HistoryEvent::Replaced,
+            },
+            time_ms: removal.removed_ms,
+            revision: origin.map_or(removal.removed.0, |origin| origin.revision),
+            by: origin.and_then(|origin| {
+                let user = origin.user.clone().or_else(|| Some(format!("uid {}", origin.uid?)));
+                origin.key.as_ref().map(|key| Author {
+                    key: key.holder(),
+                    user,
+                })
+            }),
+            metadata,
+        });
+        Ok(())
+    }
+
+    fn trashed_directories(&mut self) -> Result<HistoryPart, RowsError> {
+        let (rows, now) = (self.rows, lookup::now(self.rows)?);
+        let has_history = past::reach_of_present(rows, self.path) == Reach::Inside;
+        for depth in 1..self.trace.names.len() {
+            let above = entries::prefix(self.path, depth);
+            if !has_history && !paths::allows(rows, Need::READ, &above) {
+                continue;
+            }
+            for (_, top) in key::scan_prefix::<TrashPathKey>(rows, &TrashPathKey::prefix(above), EXAMINED_MAX)? {
+                let removal = key::require(rows, &TrashKey(top.ino))?;
+                if removal.deadline > now
+                    && !self.is_full()
+                    && let Some(ino) = lookup::descend(rows, top.ino, self.path.names().skip(depth), None)?
+                {
+                    self.add_trashed(Store::TrashedDirectory(top.ino), ino, self.path.clone(), removal)?;
+                }
+            }
+        }
+        Ok(HistoryPart::Trash(None))
+    }
+
+    fn trash(&mut self, mut after: Option<(FsPath, u64)>) -> Result<HistoryPart, RowsError> {
+        let now = lookup::now(self.rows)?;
+        let (removals, more) = trash_listing::below(self.rows, self.path, after.take(), now, EXAMINED_MAX)?;
+        for (ino, removal) in removals {
+            if self.is_full() {
+                return Ok(HistoryPart::Trash(after));
+            }
+            after = Some((removal.path.clone(), removal.removed.0));
+            // A version that was displaced from its archive has no path to return to.
+            if split_version_position(removal.path.as_str()).is_none() {
+                self.add_trashed(Store::Trash(ino), ino, removal.path.clone(), removal)?;
+            }
+        }
+        Ok(if more {
+            HistoryPart::Trash(after)
+        } else {
+            first_versions(false)
+        })
+    }
+
+    fn versions(
+        &mut self,
+        is_below: bool,
+        mut after: Option<String>,
+        mut marker: Option<bool>,
+    ) -> Result<Option<HistoryPart>, RowsError> {
+        let following = (!is_below).then(|| first_versions(true));
+        let (directory, name) = match self.path.parent_and_name() {
+            _ if is_below => (self.path.clone(), ""),
+            Some(split) => split,
+            None => return Ok(following),
+        };
+        if Slot::of_directory(self.rows, &directory)?.is_none() {
+            return Ok(following);
+        }
+        let query = KeyQuery {
+            prefix: name.to_owned(),
+            after: after.clone(),
+            is_recursive: is_below,
+            limit: EXAMINED_MAX as u32,
+            attributes: AttributeFilter::None.and_symlinks(),
+            ..KeyQuery::default()
+        };
+        let budget = Budget {
+            names: 4 * EXAMINED_MAX,
+            bytes: 4 * PAGE_BYTES,
+        };
+        // The key may lack the right to the history.
+        let Some(page) = if_allowed(versions::list(self.rows, &directory, &query, budget))? else {
+            return Ok(following);
+        };
+        let end = version_position(name, 0);
+        let mut next = page.next.filter(|next| is_below || *next < end);
+        for version in page.versions.iter().filter(|version| is_below || version.key == name) {
+            if self.is_full() {
+                next = after;
+                break;
+            }
+            after = Some(version.position());
+            self.add_version(&directory, version, &mut marker)?;
+        }
+        let continued = next.map(|next| HistoryPart::Versions {
+            is_below,
+            after: Some(next),
+            marker,
+        });
+        Ok(continued.or(following))
+    }
+
+    /// Adds an old version from a listing of `directory`. `marker` describes the delete marker that the listing has just passed.
+    fn add_version(
+        &mut self,
+        directory: &FsPath,
+        version: &ListedVersion,
+        marker: &mut Option<bool>,
+    ) -> Result<(), RowsError> {
+        let removal = marker.take().filter(|_| !version.is_latest);
+        let found = version
+            .metadata
+            .as_ref()
+            .and_then(|found| Some((found, found.version_info()?)));
+        let (Some((found, info)), Ok(path)) = (found, FsPath::parse(&format!("{directory}/{}", version.key))) else {
+            return Ok(());
+        };
+        if info.is_marker {
+            *marker = removal.or(Some(version.is_latest));
+        }
+        if info.is_marker || !info.is_old || path != *self.path && removal != Some(true) {
+            return Ok(());
+        }
+        let place = Place::read(self.rows, found.entry.ino, None)?;
+        let Some(metadata) = self.describe_kept(&place, &path)? else {
+            return Ok(());
+        };
+        let last = place.inode.last_place();
+        let original = last
+            .and_then(|last| last.original)
+            .map(|ino| key::get(self.rows, &InodeKey(ino)));
+        let has_moved = original
+            .transpose()?
+            .flatten()
+            .is_some_and(|inode| !inode.posix.was_linked);
+        let (time_ms, by) = last
+            .and_then(|last| last.archived.clone())
+            .unwrap_or((found.changed_ms, None));
+        self.add(EarlierState {
+            store: Store::Version(info.id()),
+            path,
+            event: match (removal, has_moved) {
+                (None, _) => HistoryEvent::Replaced,
+                (Some(_), true) => HistoryEvent::Renamed,
+                (Some(_), false) => HistoryEvent::Removed,
+            },
+            time_ms,
+            revision: place.inode.parent.since.0,
+            by,
+            metadata,
+        });
+        Ok(())
+    }
+}

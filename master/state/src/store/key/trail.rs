@@ -1,0 +1,39 @@
+//! Where an inode has been. This decides who may read its past, and lets a history follow it across renames.
+
+use gabion_protocol::ids::Ino;
+use gabion_protocol::messages::master::{Author, FormerName};
+use gabion_protocol::permissions::Guard;
+use serde::{Deserialize, Serialize};
+
+/// The part of an inode that only renamed, removed and replaced ones have.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Trail {
+    /// The last few paths from which it was renamed, the oldest first.
+    pub former_names: Vec<FormerName>,
+    /// The place that it has left.
+    pub last_place: Option<LastPlace>,
+}
+
+/// The last place of an inode that has lost its name, or has become an old version.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastPlace {
+    /// The directory.
+    pub directory: Ino,
+    /// The name in it.
+    pub name: String,
+    /// The file that has lived on, if this inode is a copy of its earlier content.
+    pub original: Option<Ino>,
+    /// The directories above it that were not open to everybody, from the bottom up. `None` if that was not recorded.
+    pub closed: Option<Vec<(Ino, Guard)>>,
+    /// For an old version, when it became one and who caused that. The trash has its own record.
+    pub archived: Option<(i64, Option<Author>)>,
+}
+
+/// The last permissions and the last place of a deleted inode. This is stored only in history, for as long as a snapshot has the inode.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastState {
+    /// Its permissions.
+    pub guard: Guard,
+    /// Its directory and its name there, if they are known.
+    pub place: Option<(Ino, String)>,
+}

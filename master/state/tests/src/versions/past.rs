@@ -1,0 +1,348 @@
+//! Who may read earlier states, the history of a path, and the snapshots of the directories above.
+
+use gabion_protocol::access::history_path;
+use gabion_protocol::messages::master::{
+    AttributeChange, Computed, EarlierState, HistoryEvent, HistoryPart, Metadata, Store,
+};
+use gabion_protocol::permissions::{Account, Permissions, READ, SEARCH};
+
+use super::*;
+use crate::random::Random;
+
+const USERS: [&str; 3] = ["ann", "bob", "eve"];
+
+/// Ann and Bob are in the group `lab`.
+fn account(user: &str) -> Account {
+    Account {
+        names: vec![user.to_owned()],
+        groups: Vec::from_iter((user != "eve").then(|| "lab".to_owned())),
+    }
+}
+
+fn allows(found: &Metadata, user: &str) -> bool {
+    let account = account(user);
+    Permissions::of(found).allows(&account, READ) && found.past.as_ref().unwrap().allows(&account, READ)
+}
+
+impl World {
+    fn unversioned() -> Self {
+        let mut world = Self::new();
+        world.machine.apply(&Command::SetLevel { level: 6 }).0.unwrap();
+        world
+    }
+
+    fn set_access(&mut self, at: &str, mode: u32, owner: &str) {
+        let mut options = ChangeOptions::default();
+        let (owner, group) = (Some(owner.to_owned()), Some("lab".to_owned()));
+        options.attributes.changes.push(AttributeChange::Owner { owner, group });
+        options.attributes.mode = Some(mode);
+        self.edit(at, EditAction::Update, options).unwrap();
+    }
+
+    fn take_snapshot(&mut self, at: &str, name: &str) {
+        let (path, name) = (path(at), name.to_owned());
+        self.run(ClientCommand::CreateSnapshot { path, name }).unwrap();
+    }
+
+    fn found(&self, at: &FsPath) -> Metadata {
+        let filter = AttributeFilter::computed::<&str>(&[Computed::PastAccess], []);
+        read::metadata::stat(&self.machine.rows, Ino::ROOT, at, &filter).unwrap()
+    }
+
+    /// Returns whether `user` can open a file in a snapshot through a mount, whose kernel checks the directories on the path.
+    fn can_open(&self, at: &str, user: &str) -> bool {
+        let mut above = std::iter::successors(Some(path(at)), |below| Some(below.parent_and_name()?.0)).skip(1);
+        above.all(|above| Permissions::of(&self.found(&above)).allows(&account(user), SEARCH))
+            && allows(&self.found(&path(at)), user)
+    }
+
+    fn readers(&self, at: &str) -> Vec<&str> {
+        USERS.into_iter().filter(|user| self.can_open(at, user)).collect()
+    }
+
+    /// Returns the states and the former paths on all pages of the history of `at`.
+    fn earlier(&self, key: &str, at: &str) -> (Vec<EarlierState>, Vec<String>) {
+        let (mut states, mut names, mut next) = (Vec::new(), Vec::new(), Some(HistoryPart::Snapshots(None)));
+        while let Some(part) = next {
+            let page = self
+                .machine
+                .read_as(key, |rows| read::earlier_states::page(rows, &path(at), &part));
+            let (_, page) = page.unwrap();
+            states.extend(page.states);
+            names.extend(page.former_names.iter().map(|former| former.path.to_string()));
+            next = page.next;
+        }
+        (states, names)
+    }
+}
+
+/// An inode as it was last seen in the live tree.
+#[derive(Debug, Clone)]
+struct Seen {
+    permissions: Permissions,
+    parent: Ino,
+    path: String,
+    is_file: bool,
+}
+
+type Tree = BTreeMap<Ino, Seen>;
+
+fn live_tree(world: &World) -> Tree {
+    let (mut tree, mut unvisited) = (Tree::new(), vec!["/v".to_owned()]);
+    while let Some(at) = unvisited.pop() {
+        let found = world.found(&path(&at));
+        if found.entry.is_directory() {
+            let entries = read::list(&world.machine.rows, &path(&at), None, 1000).unwrap().entries;
+            unvisited.extend(entries.iter().map(|entry| format!("{at}/{}", entry.name)));
+        }
+        let seen = Seen {
+            permissions: Permissions::of(&found),
+            parent: found.parent.unwrap(),
+            path: at,
+            is_file: found.entry.is_file(),
+        };
+        tree.insert(found.entry.ino, seen);
+    }
+    tree
+}
+
+fn reads_in(tree: &Tree, ino: Ino, user: &str) -> bool {
+    let mut above = std::iter::successors(tree.get(&ino), |below| tree.get(&below.parent)).skip(1);
+    tree[&ino].permissions.allows(&account(user), READ)
+        && above.all(|above| above.permissions.allows(&account(user), SEARCH))
+}
+
+/// Each file has a name of its own, so none takes another's place. All directories are in the first snapshot, so none is ever unknown.
+#[test]
+fn exactly_those_read_the_past_who_could_then_and_can_now() {
+    let mut outcomes = BTreeMap::<(bool, bool), u32>::new();
+    for seed in 0..u64::from(scaled(400)) {
+        let (mut world, mut random) = (World::unversioned(), Random(seed));
+        for directory in ["/v/a", "/v/a/b", "/v/c", "/v/c/d"] {
+            world.run(mkdir(directory)).unwrap();
+        }
+        world.take_snapshot("/v", "first");
+        let (mut last, mut snapshots, mut trashed) = (live_tree(&world), Vec::new(), Vec::<(Ino, Tree)>::new());
+        for step in 0..40 {
+            let live = live_tree(&world);
+            last.extend(live.clone());
+            let directory = &random.pick(live.values().filter(|seen| !seen.is_file)).unwrap().path;
+            let (ino, seen) = random.pick(&live).unwrap();
+            let (at, new) = (&seen.path, format!("{directory}/{step}"));
+            match random.below(12) {
+                0..=2 => drop(world.put(&new, b"x").unwrap()),
+                3..=6 => {
+                    let mode = random.pick([0o755, 0o755, 0o750, 0o711, 0o705, 0o700]).unwrap();
+                    world.set_access(at, mode, random.pick(USERS).unwrap());
+                }
+                7 if at != "/v" => drop(world.run(rename(at, &new, false))),
+                8 if at != "/v" => drop(world.run(remove(at, true)).unwrap()),
+                9 if seen.is_file => {
+                    world.act(at, EditAction::MoveToTrash).unwrap();
+                    trashed.push((*ino, live.clone()));
+                }
+                10 => {
+                    world.take_snapshot("/v", &step.to_string());
+                    snapshots.push((step, live));
+                }
+                _ if random.one_in(3) => {
+                    trashed.clear();
+                    (0..2).for_each(|_| world.wait(2 * DAY_MS));
+                }
+                _ => {}
+            }
+        }
+        last.extend(live_tree(&world));
+        world.machine.check();
+        for user in USERS {
+            let passes_top = last[&world.ino("/v")].permissions.allows(&account(user), SEARCH);
+            for (name, then) in &snapshots {
+                for (ino, seen) in then.iter().filter(|(_, seen)| seen.is_file) {
+                    let (at, sides) = (
+                        seen.path.replacen("/v", &format!("/v/.snapshot/{name}"), 1),
+                        (reads_in(then, *ino, user), reads_in(&last, *ino, user)),
+                    );
+                    let expected = sides == (true, true) && passes_top;
+                    assert_eq!(world.can_open(&at, user), expected, "seed {seed}: {user}, {at}");
+                    *outcomes.entry(sides).or_default() += 1;
+                }
+            }
+            for (ino, then) in &trashed {
+                let place = read::inode(&world.machine.rows, *ino).unwrap();
+                let filter = AttributeFilter::computed::<&str>(&[Computed::PastAccess], []);
+                let found = read::metadata::of_found(&world.machine.rows, "f", (&place, None), &filter).unwrap();
+                // A directory that no snapshot has can be forgotten, but these are all in the first one.
+                let expected = reads_in(then, *ino, user) && reads_in(&last, *ino, user);
+                assert_eq!(allows(&found, user), expected, "seed {seed}: {user}, inode {ino}");
+            }
+        }
+        for name in snapshots
+            .iter()
+            .map(|(name, _)| name.to_string())
+            .chain(["first".to_owned()])
+        {
+            world
+                .run(ClientCommand::RemoveSnapshot { path: path("/v"), name })
+                .unwrap();
+        }
+        world.machine.settle();
+        world.machine.check();
+        let left = key::scan_prefix::<key::HistoryKey>(&world.machine.rows, key::HistoryKey::ALL, 1).unwrap();
+        assert_eq!(left, [], "seed {seed}");
+    }
+    assert_eq!(outcomes.len(), 4, "{outcomes:?}");
+}
+
+#[test]
+fn only_its_owner_reads_a_file_that_was_deleted_before_the_upgrade() {
+    let mut world = World::new();
+    world.reach(5);
+    for file in ["/v/gone", "/v/kept"] {
+        world.put(file, b"x").unwrap();
+        world.set_access(file, 0o644, "ann");
+    }
+    world.take_snapshot("/v", "s");
+    world.run(remove("/v/gone", false)).unwrap();
+    world.wait(DAY_MS);
+    world.machine.apply(&Command::SetLevel { level: 6 }).0.unwrap();
+    assert_eq!(world.readers("/v/.snapshot/s/gone"), ["ann"]);
+    assert_eq!(world.readers("/v/.snapshot/s/kept"), USERS);
+}
+
+#[test]
+fn old_versions_follow_their_file_and_remember_their_directory() {
+    let mut world = World::unversioned();
+    world.change("/v", VersionChange::Enable).unwrap();
+    world.run(mkdir("/v/d")).unwrap();
+    let readers = |world: &World, at: &str| {
+        let states = world.earlier("root", at).0;
+        Vec::from_iter(
+            states
+                .iter()
+                .map(|state| USERS.map(|user| allows(&state.metadata, user))),
+        )
+    };
+    for (mode, content) in [(0o700, b"1"), (0o700, b"2"), (0o755, b"3")] {
+        world.set_access("/v/d", mode, "ann");
+        world.put("/v/d/f", content).unwrap();
+        world.set_access("/v/d/f", 0o644, "ann");
+    }
+    let (only_ann, lab) = ([true, false, false], [true, true, false]);
+    assert_eq!(readers(&world, "/v/d/f"), [[true; 3], only_ann]);
+    world.set_access("/v/d/f", 0o640, "ann");
+    assert_eq!(readers(&world, "/v/d/f"), [lab, only_ann]);
+
+    world.run(remove("/v/d/f", false)).unwrap();
+    world.set_access("/v/d", 0o710, "ann");
+    assert_eq!(readers(&world, "/v/d/f"), [lab, lab, only_ann]);
+    assert_eq!(
+        readers(&world, "/v"),
+        [only_ann],
+        "a name is shown only to those who may list it"
+    );
+    world.run(remove("/v/d", false)).unwrap();
+    (0..2).for_each(|_| world.wait(2 * DAY_MS));
+    assert_eq!(readers(&world, "/v/d/f"), [lab, lab, only_ann]);
+}
+
+#[test]
+fn a_history_follows_renames_and_names_its_authors() {
+    let mut world = World::unversioned();
+    world.run(mkdir("/v/a")).unwrap();
+    world.put("/v/a/f", b"removed").unwrap();
+    world.use_key("writer");
+    world.act("/v/a/f", EditAction::MoveToTrash).unwrap();
+    world.put("/v/a/f", b"kept").unwrap();
+    world.use_key("manager");
+    world.take_snapshot("/v", "s");
+    world.use_key("root");
+    for (from, to) in [("/v/a/f", "/v/a/g"), ("/v/a", "/b")] {
+        world.run(rename(from, to, false)).unwrap();
+    }
+    let describe = |state: &EarlierState| (state.event, state.path.to_string(), state.by.clone().unwrap().key.id);
+    let (states, names) = world.earlier("root", "/b/g");
+    assert_eq!(
+        Vec::from_iter(states.iter().map(describe)),
+        [(HistoryEvent::Snapshot, "/v/a/f".into(), "manager".into())]
+    );
+    assert_eq!(names, ["/v/a/f", "/v/a/g"]);
+    let states = world.earlier("root", "/v/a/f").0;
+    assert_eq!(
+        describe(&states[1]),
+        (HistoryEvent::Removed, "/v/a/f".into(), "writer".into())
+    );
+
+    world.act("/b", EditAction::Trash { recursive: true }).unwrap();
+    let states = world.earlier("root", "/b/g").0;
+    assert!(
+        matches!(
+            states[..],
+            [EarlierState {
+                store: Store::TrashedDirectory(_),
+                ..
+            }]
+        ),
+        "{states:?}"
+    );
+}
+
+#[test]
+fn a_long_history_has_each_state_once() {
+    let mut world = World::unversioned();
+    world.change("/v", VersionChange::Enable).unwrap();
+    for number in 0..300 {
+        world.put("/v/f", b"x").unwrap();
+        world.take_snapshot("/v", &number.to_string());
+        world.put(&format!("/v/f{number}"), b"x").unwrap();
+        world.run(remove(&format!("/v/f{number}"), false)).unwrap();
+        world.put("/plain", b"x").unwrap();
+        world.act("/plain", EditAction::MoveToTrash).unwrap();
+    }
+    for (at, count) in [("/v/f", 300 + 299), ("/v", 300 + 300), ("/plain", 300)] {
+        let states = world.earlier("root", at).0;
+        let distinct = std::collections::BTreeSet::from_iter(states.iter().map(|state| format!("{:?}", state.store)));
+        assert_eq!((states.len(), distinct.len()), (count, count), "{at}");
+    }
+}
+
+#[test]
+fn a_directory_shows_the_snapshots_above_it_to_those_who_may_read_them() {
+    let mut world = World::unversioned();
+    world.take_snapshot("/", "before");
+    for directory in ["/v/old", "/v/old/sub"] {
+        world.run(mkdir(directory)).unwrap();
+    }
+    world.put("/v/old/sub/f", b"then").unwrap();
+    world.set_access("/v/old", 0o750, "ann");
+    world.take_snapshot("/v", "above");
+    world.run(rename("/v/old", "/v/d", false)).unwrap();
+    world.set_access("/v/d", 0o755, "ann");
+    world.take_snapshot("/", "top");
+    world.take_snapshot("/v/d", "own");
+    world.put("/v/d/sub/f", b"now").unwrap();
+    let listed = |world: &World, key| {
+        let page = world
+            .machine
+            .read_as(key, |rows| read::list(rows, &path("/v/d/sub/.snapshot"), None, 9));
+        Vec::from_iter(page.unwrap().entries.into_iter().map(|entry| entry.name))
+    };
+    assert_eq!(listed(&world, "root"), ["above", "own", "top"]);
+    assert_eq!(world.read(&path("/v/d/sub/.snapshot/above/f")), b"then");
+    assert_eq!(world.readers("/v/d/sub/.snapshot/above/f"), ["ann", "bob"]);
+    assert_eq!(world.readers("/v/d/sub/.snapshot/top/f"), USERS);
+
+    // The history of `/v/d` does not include what this directory held under another path.
+    for expected in [&["own"][..], &["own", "top"]] {
+        assert_eq!(listed(&world, "guest"), expected);
+        assert_eq!(world.earlier("guest", "/v/d/sub").0.len(), expected.len());
+        for name in ["above", "own", "top"] {
+            let at = path(&format!("/v/d/sub/.snapshot/{name}/f"));
+            let is_read = world
+                .machine
+                .read_as("guest", |rows| read::open(rows, None, &at).is_ok());
+            assert_eq!(is_read, expected.contains(&name), "{name}");
+        }
+        let history = history_path(&path("/v/d")).unwrap();
+        world.machine.change_keys(grant("guest", history.as_str(), Right::Read));
+    }
+}

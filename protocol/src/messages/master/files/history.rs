@@ -1,0 +1,118 @@
+//! The earlier states of a path, from snapshots, the trash and versions.
+
+use serde::{Deserialize, Serialize};
+
+use crate::ids::Ino;
+use crate::keys::Identity;
+use crate::messages::master::{Metadata, SnapshotAfter, VersionId};
+use crate::path::FsPath;
+
+/// Who has sent a command **[format]**.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Author {
+    /// The holder of the key.
+    pub key: Identity,
+    /// The user that the client has claimed to act for.
+    pub user: Option<String>,
+}
+
+impl std::fmt::Display for Author {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match &self.user {
+            Some(user) => write!(f, "{user} via {}", self.key.id),
+            None => f.write_str(&self.key.id),
+        }
+    }
+}
+
+/// A path that an inode has left by a rename **[format]**.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FormerName {
+    /// The path.
+    pub path: FsPath,
+    /// The revision of the rename. Whatever left the path later belongs to another file.
+    pub until: u64,
+}
+
+/// Where an earlier state is kept.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Store {
+    /// In a snapshot.
+    Snapshot {
+        /// The directory to which the snapshot belongs.
+        directory: FsPath,
+        /// The name of the snapshot.
+        name: String,
+    },
+    /// In the trash, under this number.
+    Trash(Ino),
+    /// Inside the directory that is in the trash under this number.
+    TrashedDirectory(Ino),
+    /// As an old version.
+    Version(VersionId),
+}
+
+/// Why an earlier state was kept.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HistoryEvent {
+    /// Somebody has taken a snapshot.
+    Snapshot,
+    /// A schedule has taken a snapshot.
+    Scheduled,
+    /// The entry was removed.
+    Removed,
+    /// Another file or other content has taken its place.
+    Replaced,
+    /// The file has moved to another path.
+    Renamed,
+}
+
+/// An earlier state of a file, directory or symlink.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EarlierState {
+    /// Where it is kept.
+    pub store: Store,
+    /// The path that it had.
+    pub path: FsPath,
+    /// Why it was kept.
+    pub event: HistoryEvent,
+    /// The time of that event, in milliseconds since 1970.
+    pub time_ms: i64,
+    /// The revision of that event.
+    pub revision: u64,
+    /// Who caused that event, if this was recorded.
+    pub by: Option<Author>,
+    /// The entry, with its ACLs and a [`Metadata::past`] that covers all directories above it.
+    pub metadata: Metadata,
+}
+
+/// A position in a history. The parts follow each other in this order.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HistoryPart {
+    /// The snapshots after this one. They are searched by name, and for the inode that has the path now.
+    Snapshots(Option<SnapshotAfter>),
+    /// The directories in the trash that were above the path.
+    TrashedDirectories,
+    /// The entries of the trash from the path and from below it, after this path and this [`super::TrashId::removed`].
+    Trash(Option<(FsPath, u64)>),
+    /// The old versions at the path, or those of the files that were removed from below it.
+    Versions {
+        /// Whether the files below the path are meant.
+        is_below: bool,
+        /// The position of the last version on the previous page.
+        after: Option<String>,
+        /// If that version is a delete marker, whether the file is still absent.
+        marker: Option<bool>,
+    },
+}
+
+/// A page of a history. It may be empty although more follow.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HistoryPage {
+    /// The states, in no particular order.
+    pub states: Vec<EarlierState>,
+    /// The other paths under which the history continues.
+    pub former_names: Vec<FormerName>,
+    /// Where the next page begins, if there is one.
+    pub next: Option<HistoryPart>,
+}
