@@ -270,6 +270,7 @@ impl Context {
 
     /// Does what [`Self::stat`] does, and returns the attributes that `filter` selects.
     pub(crate) async fn stat_with(&self, place: &Place, filter: AttributeFilter) -> Result<Metadata, Error> {
+        let filter = place.filter(filter);
         match &self.write_back {
             Some(write_back) => write_back.stat(place.base, &place.path, filter).await,
             None if filter == AttributeFilter::for_stat() => self.leases.stat(place.base, &place.path).await,
@@ -290,7 +291,7 @@ impl Context {
         self.store_queue(Some(place.base)).await?;
         self.client
             .at(place.base)
-            .open(&place.path, AttributeFilter::for_stat())
+            .open(&place.path, place.filter(AttributeFilter::for_stat()))
             .await
     }
 

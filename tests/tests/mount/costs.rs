@@ -146,6 +146,21 @@ fn git_status_lists_directories_instead_of_asking_for_each_file() {
 }
 
 #[test]
+fn checking_who_may_read_a_snapshot_costs_no_query_for_each_file() {
+    needs!("setpriv");
+    let (cluster, mount) = start();
+    mount.run(&format!(
+        "{TREE}; gabion upload -qr $L/tree /; gabion snapshot create /tree@s; chmod -R a+rX,g+w tree"
+    ));
+    let [by_root, by_user] = [0, 54321].map(|user| {
+        let cold = Mount::start(&cluster, &["--cache", "1h", "--allow-other"]);
+        let script = format!("setpriv --reuid {user} --clear-groups sh -c 'cat tree/.snapshot/s/*/*' > /dev/null");
+        costs(&cluster, &cold, &script).queries
+    });
+    assert!(by_user <= by_root + 0.2 && by_user < 2.0, "{by_root} {by_user}");
+}
+
+#[test]
 fn a_snapshot_is_not_listed_into_the_cache_of_the_live_files() {
     needs!();
     let (cluster, first) = start();

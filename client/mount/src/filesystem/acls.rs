@@ -90,21 +90,15 @@ impl Filesystem {
     /// Returns the mode that `node` must get when `caller` changes its owner or group, if the usual rule does not apply.
     ///
     /// Linux clears the setgid bit of a file that its group cannot execute only if the caller is not in that group.
-    pub(crate) async fn mode_after_chown(&self, node: Node, (caller, own_group): (Caller, Option<u32>)) -> Option<u32> {
+    pub(crate) async fn mode_after_chown(&self, node: Node, caller: Caller) -> Option<u32> {
         let found = self.context.cache.shown(node)?;
         let (mode, (_, group)) = (self.mode_for_kernel(&found), self.context.owners.of(&found));
         let is_in_question = mode & (SETGID | 0o010) == SETGID && !found.entry.is_directory();
-        (is_in_question && !owners::keeps_setgid(caller, own_group, group).await).then_some(mode & !(SETUID | SETGID))
+        (is_in_question && !owners::keeps_setgid(caller, group).await).then_some(mode & !(SETUID | SETGID))
     }
 
-    /// Sets an ACL for `caller`, who has the group `own_group`.
-    pub(crate) async fn set_acl(
-        &self,
-        node: Node,
-        kind: AclKind,
-        value: &[u8],
-        (caller, own_group): (Caller, Option<u32>),
-    ) -> Result<()> {
+    /// Sets an ACL for `caller`.
+    pub(crate) async fn set_acl(&self, node: Node, kind: AclKind, value: &[u8], caller: Caller) -> Result<()> {
         let value = self
             .context
             .owners
@@ -120,7 +114,7 @@ impl Filesystem {
         if kind == AclKind::Access {
             let found = self.stat(node).await?.metadata;
             let (mode, (_, group)) = (found.entry.mode, self.context.owners.of(&found));
-            if mode & SETGID != 0 && !owners::keeps_setgid(caller, own_group, group).await {
+            if mode & SETGID != 0 && !owners::keeps_setgid(caller, group).await {
                 update.mode = Some(mode & !SETGID);
             }
         }

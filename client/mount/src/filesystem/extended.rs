@@ -1,7 +1,8 @@
 //! Extended attributes. Programs can use [ACLs](super::acls), and the attributes that [`is_shown_by_mounts`] accepts.
 
 use gabion_client::{AttributeChange, AttributeFilter, Metadata};
-use gabion_protocol::permissions::is_shown_by_mounts;
+use gabion_protocol::limits::USER_ATTRIBUTE_PREFIX;
+use gabion_protocol::permissions::{READ, is_shown_by_mounts};
 
 use super::tables::Filesystem;
 use crate::kernel::callers::Caller;
@@ -44,6 +45,12 @@ impl Filesystem {
         }
         let filter = AttributeFilter::Named(vec![supported(name)?]);
         let found = self.with_attributes(node, filter, caller).await?;
+        let wanted = if name.starts_with(USER_ATTRIBUTE_PREFIX) {
+            READ
+        } else {
+            0
+        };
+        self.check_past(&found, wanted, caller).await?;
         found.attribute(name).map(<[u8]>::to_vec).ok_or(Errno::ENODATA)
     }
 

@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use gabion_client::{FsPath, Metadata, MetadataPage};
+use gabion_client::{AttributeFilter, FsPath, Metadata, MetadataPage};
 use gabion_protocol::access::Reach;
 use gabion_protocol::limits::LIST_PAGE_MAX;
+use gabion_protocol::permissions::READ;
 
 use super::tables::{Filesystem, Listing, Page};
 use crate::kernel::callers::Caller;
@@ -29,12 +30,16 @@ impl Page {
 
 impl Filesystem {
     /// Opens a directory, and returns the handle.
-    pub(crate) fn open_directory(&self) -> u64 {
+    pub(crate) async fn open_directory(&self, directory: Node, caller: Caller) -> Result<u64> {
+        if caller.user != 0 && self.context.nodes.place(directory)?.is_in_snapshot() {
+            let found = self.ask(directory, AttributeFilter::for_stat()).await?;
+            self.check_past(&found, READ, caller).await?;
+        }
         let handle = self.listings.add(Listing::default().into());
         self.context
             .journal
             .record(|| Record::Listed(handle, 0, SavedListing::default()));
-        handle
+        Ok(handle)
     }
 
     pub(crate) fn release_directory(&self, handle: u64) {

@@ -62,7 +62,13 @@ impl Filesystem {
         }
         let asked = Instant::now();
         match self.find(place).await {
-            Ok(metadata) => Ok(self.found(directory, place, metadata, asked).await),
+            Ok(metadata) => {
+                // The kernel caches the target of a symlink for all users, but looks its name up for each.
+                if metadata.entry.target().is_some() {
+                    self.check_past(&metadata, 0, caller).await?;
+                }
+                Ok(self.found(directory, place, metadata, asked).await)
+            }
             Err(errno) => Err(Box::pin(self.fail_lookup((directory, name), caller, errno)).await),
         }
     }

@@ -121,9 +121,8 @@ impl Filesystem {
         drops_privileges: bool,
         caller: Caller,
     ) -> Result<Stat> {
-        let user = caller.user;
         let stored = self
-            .store_attributes((node, handle), length, update, drops_privileges, user)
+            .store_attributes((node, handle), length, update, drops_privileges, caller)
             .await;
         if handle.is_some() {
             return stored;
@@ -140,15 +139,15 @@ impl Filesystem {
         length: Option<u64>,
         mut update: Update,
         drops_privileges: bool,
-        user: u32,
+        caller: Caller,
     ) -> Result<Stat> {
-        let author = self.context.locks.admit_to_file([user; 2], node.ino()).await?;
+        let author = self.context.locks.admit_to_file([caller.user; 2], node.ino()).await?;
         let mut truncating = None;
         if let Some(length) = length {
             let is_by_path = handle.is_none();
             let handle = truncating.insert(match handle {
                 Some(number) => self.handles.get(number)?,
-                None => self.handle(node, OFlag::O_WRONLY, user).await?.into(),
+                None => self.handle(node, OFlag::O_WRONLY, caller).await?.into(),
             });
             let options = EditOptions {
                 drops_privileges,

@@ -13,6 +13,7 @@
 //! | [`sticky`] | none: who may remove or rename an entry that has just been replaced |
 //! | [`listing`] | reading directories |
 //! | [`opening`] | opening files, with or without `O_CREAT` |
+//! | [`past`] | none: who may read a snapshot |
 //! | [`retries`] | other calls by path whose file is replaced meanwhile |
 //! | [`content`] | reading and changing files |
 //! | [`extended`], [`acls`] | extended attributes, and the ACLs among them |
@@ -24,7 +25,7 @@
 //! | [`resuming`] | none: what is open across a restart |
 //!
 //! The kernel checks permissions. They are not checked again here, so a file that was created without the right to
-//! write can be written through its first handle.
+//! write can be written through its first handle. Only snapshots need a further check.
 
 mod acls;
 mod content;
@@ -40,6 +41,7 @@ mod names;
 mod nested_mounts;
 mod notices;
 mod opening;
+mod past;
 mod removal;
 mod renaming;
 mod resuming;

@@ -11,7 +11,7 @@
 use std::time::Instant;
 
 use gabion_client::{Metadata, Right};
-use gabion_protocol::permissions::STICKY;
+use gabion_protocol::permissions::{READ, STICKY};
 use nix::fcntl::OFlag;
 
 use super::names::new_file;
@@ -48,7 +48,7 @@ impl Filesystem {
     ) -> Result<Handle> {
         let id = self.caller_id(caller, node);
         let is_repeated = self.calls.lock().end_open(&id, Instant::now());
-        let handle = self.handle(node, flags, caller.user).await;
+        let handle = self.handle(node, flags, caller).await;
         // A file that was replaced in a versioned directory is an old version now, which is read-only.
         let may_be_replaced = handle
             .as_ref()
@@ -94,8 +94,8 @@ impl Filesystem {
 
     /// Returns a handle of `node`, after at most one round trip. A lease may save that. Fails with
     /// `EACCES` if it is for writing and the key may not write, because a buffered write would be denied only at `close`.
-    pub(super) async fn handle(&self, node: Node, flags: OFlag, user: u32) -> Result<Handle> {
-        let mut place = self.context.nodes.place(node)?;
+    pub(super) async fn handle(&self, node: Node, flags: OFlag, caller: Caller) -> Result<Handle> {
+        let (mut place, user) = (self.context.nodes.place(node)?, caller.user);
         let will_write = flags.intersects(OFlag::O_ACCMODE | OFlag::O_TRUNC);
         if will_write {
             place = place.writable()?;
@@ -131,6 +131,7 @@ impl Filesystem {
             Err(Errno::ESTALE) if !place.is_in_snapshot() => return self.open_removed(node, flags, user, asked).await,
             answers => answers?,
         };
+        self.check_past(&found, READ, caller).await?;
         let file = self.files.open(&self.context, node, &found, asked)?;
         file.learn(found, asked, reader);
         Ok(Handle::new(file, flags, user))
@@ -241,8 +242,7 @@ impl Filesystem {
         }
         let found = self.found(directory, &place, found, asked).await;
         self.context.cache.looked_up(directory, call.name, &found);
-        let user = call.caller.user;
-        let handle = self.handle(found.node, flags, user).await?;
+        let handle = self.handle(found.node, flags, call.caller).await?;
         if would_lose_writes(&handle) {
             return Ok(None);
         }

@@ -65,7 +65,7 @@ impl Filesystem {
     }
 
     /// Returns the program of `caller`. The trash uses it to tell which entries one `rm -r` has removed.
-    pub(super) async fn actor(&self, Caller { thread, user: uid }: Caller) -> Actor {
+    pub(super) async fn actor(&self, Caller { thread, user: uid, .. }: Caller) -> Actor {
         let Some(thread) = thread else {
             return Actor { uid, process: 0 };
         };

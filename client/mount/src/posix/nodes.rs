@@ -12,8 +12,9 @@ use std::num::NonZeroUsize;
 use std::ops::Range;
 use std::sync::Arc;
 
-use gabion_client::{FsPath, Ino, Metadata};
+use gabion_client::{AttributeFilter, FsPath, Ino, Metadata};
 use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
+use gabion_protocol::messages::master::Computed;
 use lru::LruCache;
 use parking_lot::Mutex;
 
@@ -73,6 +74,14 @@ impl Place {
 
     pub(crate) fn is_in_snapshot(&self) -> bool {
         self.path.is_in_snapshot()
+    }
+
+    /// Returns `filter` with what the mount must know to let somebody read this place.
+    pub(crate) fn filter(&self, filter: AttributeFilter) -> AttributeFilter {
+        match self.is_in_snapshot() {
+            true => filter.and(Computed::PastAccess),
+            false => filter,
+        }
     }
 
     /// Returns this place, or `EROFS` if it is in a snapshot.

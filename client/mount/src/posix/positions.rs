@@ -99,7 +99,11 @@ mod tests {
 
     #[test]
     fn positions_are_frozen_and_tell_their_width() {
-        let caller = Caller { thread: None, user: 0 };
+        let caller = Caller {
+            thread: None,
+            user: 0,
+            group: None,
+        };
         for (width, position) in [(Width::Wide, 0x2e9e_05af_e3c0_73fa), (Width::Narrow, 0x5d3c_0b5f)] {
             assert_eq!(width.position_after("abc"), position);
             assert_eq!(Width::of(position, caller), width);

@@ -26,6 +26,8 @@ fn users_share_a_directory_and_find_previous_versions() {
         fails NT_STATUS_ACCESS_DENIED smb eve "get lab/plans/f $L/stolen"
         smb ann 'allinfo lab/plans/f' | grep '^@GMT-2027.01.31-14.00.00'
         smb ann "get @GMT-2027.01.31-14.00.00/lab/plans/f $L/old"; [ $(cat $L/old) = first ]
+        chmod 600 lab/plans/f; fails NT_STATUS_ACCESS_DENIED smb bob "get @GMT-2027.01.31-14.00.00/lab/plans/f $L/stolen"
+        smb ann "get @GMT-2027.01.31-14.00.00/lab/plans/f $L/own"
         smb ann 'cd lab; du' | grep '20480 blocks of size 1024'
     "#;
     on_machine(&Mount::start(&cluster, &["--allow-other"]), "--net", script)

@@ -291,7 +291,15 @@ mod tests {
 
     /// Returns whether a lookup of `name` at `now` may find a file that has no other name. `thread` is the caller, if it is known.
     fn look_up(calls: &mut Calls, thread: Option<u32>, name: &str, was_known: bool, now: Instant) -> bool {
-        let (caller, place) = (Caller { thread, user: 0 }.id(Node(1), name), place(name));
+        let (caller, place) = (
+            Caller {
+                thread,
+                user: 0,
+                group: None,
+            }
+            .id(Node(1), name),
+            place(name),
+        );
         let has_moved = calls.other_name(&caller, &place, Node(2), now).is_some();
         let checked = calls.check_rename_target(&caller, &place, (Node(2), has_moved), was_known, now);
         checked.is_ok()
@@ -304,7 +312,17 @@ mod tests {
                 let (mut calls, now) = (Calls::default(), Instant::now());
                 let found = ["old", "new", "new", "new"].map(|name| look_up(&mut calls, thread, name, was_known, now));
                 assert_eq!(found, expected);
-                assert!(calls.end_open(&Caller { thread, user: 0 }.id(Node(1), "new"), now));
+                assert!(
+                    calls.end_open(
+                        &Caller {
+                            thread,
+                            user: 0,
+                            group: None
+                        }
+                        .id(Node(1), "new"),
+                        now
+                    )
+                );
             }
         }
     }

@@ -13,6 +13,8 @@ pub(crate) struct Caller {
     /// The thread is unknown if it is outside the mount's PID namespace, as it can be if the mount runs in a container.
     pub(crate) thread: Option<u32>,
     pub(crate) user: u32,
+    /// Its primary group, unless the mount allows ID mapping.
+    pub(crate) group: Option<u32>,
 }
 
 impl Caller {

@@ -76,11 +76,7 @@ impl AsyncFilesystem for Requests {
             None => None,
         };
         let mode = match (set.mode, &owner) {
-            (None, Some(_)) => {
-                self.fs
-                    .mode_after_chown(Node(node.0), (caller(request), request.gid()))
-                    .await
-            }
+            (None, Some(_)) => self.fs.mode_after_chown(Node(node.0), caller(request)).await,
             (mode, _) => mode.map(|mode| mode.bits().into()),
         };
         let update = Update {
@@ -96,7 +92,14 @@ impl AsyncFilesystem for Requests {
     }
 
     async fn readlink(&self, request: &Request, node: INodeNo) -> Result<PathBuf> {
-        let stat = self.serve(request, self.fs.stat(Node(node.0))).await?;
+        let reading = async {
+            let stat = self.fs.stat(Node(node.0)).await?;
+            self.fs
+                .check_past(&stat.metadata, 0, caller(request))
+                .await
+                .map(|()| stat)
+        };
+        let stat = self.serve(request, reading).await?;
         let target = stat.metadata.entry.target().ok_or(Errno::EINVAL)?;
         Ok(name_encoding::decode(target).into_owned().into())
     }
@@ -475,8 +478,10 @@ impl AsyncFilesystem for Requests {
         }
     }
 
-    async fn opendir(&self, _: &Request, _: INodeNo, _: OpenFlags) -> Result<OpenResponse> {
-        let handle = self.fs.open_directory();
+    async fn opendir(&self, request: &Request, node: INodeNo, _: OpenFlags) -> Result<OpenResponse> {
+        let handle = self
+            .serve(request, self.fs.open_directory(Node(node.0), caller(request)))
+            .await?;
         Ok(OpenResponse::new(FileHandle(handle), FopenFlags::empty()))
     }
 
@@ -544,9 +549,7 @@ impl AsyncFilesystem for Requests {
         flags: XattrFlags,
     ) -> Result<()> {
         if let Some(kind) = self.fs.acl_kind(text(name)?) {
-            let setting = self
-                .fs
-                .set_acl(Node(node.0), kind, value, (caller(request), request.gid()));
+            let setting = self.fs.set_acl(Node(node.0), kind, value, caller(request));
             return self.serve(request, setting).await;
         }
         let must_exist = match flags {

@@ -102,6 +102,7 @@ pub(super) fn caller(request: &Request) -> Caller {
     Caller {
         thread: Some(request.pid()).filter(|thread| *thread != 0),
         user: user(request),
+        group: request.gid(),
     }
 }
 

@@ -8,13 +8,13 @@ mod stand_ins;
 
 use gabion_client::terminal::people::UserNames;
 use gabion_client::{AttributeChange, Metadata};
-use gabion_protocol::permissions::{Acl, Class, SETGID};
+use gabion_protocol::permissions::{Account, Acl, Class, Guard, PastAccess, SETGID};
 use nix::unistd::{getegid, geteuid};
 use parking_lot::Mutex;
 
 use crate::posix::attributes::UNKNOWN_USER;
 use crate::posix::errors::{Errno, Result};
-pub(crate) use membership::keeps_setgid;
+pub(crate) use membership::{Credentials, keeps_setgid};
 use stand_ins::StandIns;
 
 /// This name has the number 0 on every machine, even with numeric ids.
@@ -92,14 +92,38 @@ impl Owners {
 
     /// Returns the user and the group that are shown for a file.
     pub(crate) fn of(&self, metadata: &Metadata) -> (u32, u32) {
-        let numbers = CLASSES.map(
-            |class| match (self.forced[class as usize], stored_name(metadata, class)) {
-                (Some(forced), _) => forced,
-                (None, "") => self.own[class as usize],
-                (None, name) => self.number(class, name),
-            },
-        );
-        numbers.into()
+        CLASSES
+            .map(|class| self.shown(class, stored_name(metadata, class)))
+            .into()
+    }
+
+    /// Returns the number that is shown for a file whose owner or group is `name`.
+    fn shown(&self, class: Class, name: &str) -> u32 {
+        match (self.forced[class as usize], name) {
+            (Some(forced), _) => forced,
+            (None, "") => self.own[class as usize],
+            (None, name) => self.number(class, name),
+        }
+    }
+
+    /// Returns those of the names in `past` that stand for the caller with these `credentials`. Fails as [`Self::acl_for_kernel`] does.
+    pub(crate) async fn account(&self, credentials: &Credentials, past: &PastAccess) -> Result<Account> {
+        let mut own = [Vec::new(), Vec::new()];
+        for permissions in past.guards().map(Guard::permissions) {
+            if let Some(acl) = permissions.acl() {
+                self.acl_for_kernel(acl).await?;
+            }
+            for (class, owner) in CLASSES.into_iter().zip([&permissions.owner, &permissions.group]) {
+                self.learn_numbers(class, vec![owner.as_str()]).await;
+                let named = permissions.acl().into_iter().flat_map(|acl| acl.names(class));
+                let named = named.map(|name| (name, self.number(class, name)));
+                let all = named.chain([(owner.as_str(), self.shown(class, owner))]);
+                let matching = all.filter(|(_, number)| credentials.has(class, *number));
+                own[class as usize].extend(matching.map(|(name, _)| name.to_owned()));
+            }
+        }
+        let [names, groups] = own;
+        Ok(Account { names, groups })
     }
 
     /// Returns `acl` in the form that the kernel reads. Fails with `EACCES` if it restricts somebody who may exist on this machine, but
