@@ -21,7 +21,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Modify files", &["touch", "truncate", "chmod", "chown", "xattr"]),
     (
         "Protect and recover",
-        &["snapshot", "versions", "mirror", "trash", "setrep"],
+        &["history", "snapshot", "versions", "mirror", "trash", "setrep"],
     ),
     ("Verify", &["check", "checksum", "chunks"]),
     (

@@ -142,6 +142,7 @@ async fn run(arguments: Arguments, stop: Control) -> Result<(), Failure> {
         Verb::Ln(make) => Box::pin(links::make(&context, make)),
         Verb::Readlink(read) => Box::pin(links::read(&context, read)),
         Verb::Rm(remove) => Box::pin(names::remove(&context, remove)),
+        Verb::History(history) => Box::pin(namespace::history::run(&context, history)),
         Verb::Trash(Trash::List(list)) => Box::pin(trash::list(&context, list)),
         Verb::Trash(Trash::Restore(restore)) => Box::pin(namespace::restore::from_trash(&context, restore)),
         Verb::Trash(Trash::Empty(empty)) => Box::pin(trash::empty(&context, empty)),

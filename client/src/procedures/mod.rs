@@ -5,6 +5,7 @@
 //! | [`upload`], [`download`] | copy files and trees between this machine and the cluster |
 //! | [`sync`] | make one tree like another, and transfer only the differences |
 //! | [`compare`] | find the differences between a local tree and one on the cluster |
+//! | [`history`] | list the earlier states of a path, and the commands that restore them |
 //! | [`snapshot`] | list the changes since a snapshot |
 //! | [`restore`] | bring back an earlier state from a snapshot, the trash or versions |
 //! | [`mirror`] | keep a directory up to date with one in another cluster |
@@ -41,6 +42,7 @@ pub mod compare;
 mod control;
 pub mod download;
 mod filter;
+pub mod history;
 pub mod mirror;
 mod next_step;
 mod outcome;
@@ -90,6 +92,7 @@ mod tests {
             let transfer = sync::plan(client, sync::Direction::Up, local, path, &Default::default(), control).await?;
             drop(transfer.apply(control).await?);
             compare::trees(client, local, path, &Default::default(), control).await?;
+            history::list(client, path, &Default::default()).await?;
             snapshot::diff(client, path, path, control, |_| Ok::<_, Error>(())).await?;
             let source = restore::Source::Version {
                 path: path.clone(),

@@ -103,7 +103,7 @@ fn source(request: &Request) -> Result<Source> {
     Ok(match (request.optional("version")?, request.optional("trash")?) {
         (Some(id), _) => Source::Version(id),
         (None, Some(ino)) => Source::Trash(Ino(ino)),
-        (None, None) => Source::Present,
+        (None, None) => request.optional("removed")?.map_or(Source::Present, Source::Removed),
     })
 }
 
@@ -224,7 +224,10 @@ async fn change(console: &Console, request: &Request, files: &Files) -> Result<R
             }
             done(&folder, "deleted")
         }
-        "restore" => done(&files.restore(path, source(request)?).await?, "restored"),
+        "restore" => done(
+            &files.restore(path, source(request)?, request.optional("to")?).await?,
+            "restored",
+        ),
         "share" => response::redirect(&format!(
             "/links?done=shared#{}",
             encoded(&console.share(files, path, request.required("days")?).await?.token)

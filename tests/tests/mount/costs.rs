@@ -150,7 +150,7 @@ fn checking_who_may_read_a_snapshot_costs_no_query_for_each_file() {
     needs!("setpriv");
     let (cluster, mount) = start();
     mount.run(&format!(
-        "{TREE}; gabion upload -qr $L/tree /; gabion snapshot create /tree@s; chmod -R a+rX,g+w tree"
+        "{TREE}; gabion upload -qr $L/tree /; chown -R 54321 tree; gabion snapshot create /tree@s; chmod -R a+rX,g+w tree"
     ));
     let [by_root, by_user] = [0, 54321].map(|user| {
         let cold = Mount::start(&cluster, &["--cache", "1h", "--allow-other"]);

@@ -27,6 +27,7 @@ mod locks;
 mod memory;
 mod mounting;
 mod notices;
+mod past;
 mod paths;
 mod posix;
 mod programs;

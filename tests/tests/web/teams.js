@@ -89,6 +89,21 @@ main(async () => {
     }
   }
 
+  // Opening a directory opens nothing that has left it before, and closing a file closes its past.
+  for (const top of ["trashed", "versioned"]) {
+    const inMount = (script) => execFileSync("sh", ["-ec", script], { cwd: `${lab}/lab/${top}` });
+    inMount("mkdir -m 700 opened; echo secret >opened/salaries; rm opened/salaries; chmod 755 opened; echo 1 >plan");
+    await gabion("snapshot", "create", `/lab/${top}@s`);
+    inMount("echo 2 >new; mv new plan; mv plan final");
+    assert.ok(!(await browsers.daemon(`/history/lab/${top}/opened`)).text.includes("salaries"));
+    const links = async () => [...(await browsers.daemon(`/history/lab/${top}/final`)).text.matchAll(/"(\/download[^"]*)"/g)].map((link) => link[1]);
+    const kept = (await links()).filter((link) => link.includes("?"));
+    assert.equal((await browsers.daemon(kept.at(-1))).text, "1\n");
+    inMount("mv final plan; chmod 600 plan");
+    for (const link of [...kept, `/download/lab/${top}/.snapshot/s/plan`]) assert.equal((await browsers.daemon(link)).status, 403, link);
+    assert.ok(!(await browsers.daemon(`/history/lab/${top}/plan`)).text.includes("/download"));
+  }
+
   // A file comes back with its removed directory, and suspended versioning loses no replaced file.
   const { daemon } = browsers;
   execFileSync("sh", ["-ec", "mkdir -m 777 own own/d suspended; echo mine >own/d/f; chown daemon own/d/f; sync own/d/f"], { cwd: `${lab}/lab` });

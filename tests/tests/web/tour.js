@@ -98,13 +98,13 @@ main(async () => {
   await page.goto(`${origin}/files/lab`);
   await link("Budget.csv").click();
   await link("History").click();
-  await button("Restore").click();
+  await page.getByRole("row", { name: "monday" }).getByRole("button").click();
   await shows("yesterday");
   assert.match(await gabion("xattr", "get", "/lab/Budget.csv", "security.NTACL"), /restricted/);
   await link("History").click();
-  assert.equal(fs.readFileSync(await (await downloaded(page.getByRole("row", { name: "Replaced" }).getByLabel("Download"))).path(), "utf8"), "today");
+  assert.equal(fs.readFileSync(await (await downloaded(page.getByRole("row", { name: "Replaced" }).first().getByLabel("Download"))).path(), "utf8"), "today");
   await page.goto(`${origin}/history/lab/Drafts/Paper.txt`);
-  await button("Restore").click();
+  await page.getByRole("row", { name: "Old version" }).getByRole("button").click();
   await shows("first");
 
   // A second file of the same name replaces the first only on request, and a full quota is explained.
@@ -168,7 +168,7 @@ main(async () => {
   await shows("This is the snapshot");
   await inspect(page, "snapshot");
   await page.goBack();
-  await page.getByRole("row", { name: "Photos" }).getByRole("button").click();
+  await page.getByRole("row", { name: "Photos" }).first().getByRole("button").click();
   await link("Many").click();
   await link("Next page").click();
   await link("99.txt").waitFor();

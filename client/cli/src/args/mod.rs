@@ -128,6 +128,8 @@ pub(crate) enum Verb {
     Readlink(ReadLinks),
     /// Move files and directories to the trash
     Rm(Remove),
+    /// List the earlier states of a file or directory, and how to restore them
+    History(history::History),
     /// List, restore or permanently delete the contents of the trash
     #[command(subcommand)]
     Trash(Trash),

@@ -4,6 +4,7 @@ pub(crate) mod attributes;
 pub(crate) mod copy;
 pub(crate) mod find;
 pub(crate) mod glob;
+pub(crate) mod history;
 pub(crate) mod links;
 pub(crate) mod list;
 pub(crate) mod names;

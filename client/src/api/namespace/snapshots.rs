@@ -4,8 +4,8 @@ use gabion_protocol::FsPath;
 use gabion_protocol::limits::{LIST_PAGE_MAX, SNAPSHOT_DIRECTORY};
 use gabion_protocol::messages::master::mirrors::Displacement;
 use gabion_protocol::messages::master::{
-    LockEnd, Op, Query, Response, ScheduleInfo, ScheduleRule, SnapshotAfter, SnapshotAnswer, SnapshotChange,
-    SnapshotDetails, SnapshotInfo, SnapshotQuery,
+    HistoryPage, HistoryPart, LockEnd, Op, Query, Response, ScheduleInfo, ScheduleRule, SnapshotAfter, SnapshotAnswer,
+    SnapshotChange, SnapshotDetails, SnapshotInfo, SnapshotQuery,
 };
 
 use crate::base::error::{Context as _, unpack};
@@ -65,6 +65,17 @@ impl Client {
                 return Ok(all);
             }
         }
+    }
+
+    /// Returns the page of the history of `path` that begins at `part`, and that path without symlinks.
+    pub(crate) async fn history_page(&self, path: &FsPath, part: HistoryPart) -> Result<(FsPath, HistoryPage), Error> {
+        let query = Query::History {
+            path: path.clone(),
+            part,
+        };
+        let answer = self.state.masters.query(query).await;
+        unpack!(answer, Response::History { path, page } => (path, page))
+            .context(|| format!("cannot list the history of {path}"))
     }
 
     /// Returns the same snapshots as [`Self::snapshots`], each with its expiry and its lock.

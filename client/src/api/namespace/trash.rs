@@ -172,7 +172,7 @@ impl Client {
     pub async fn trash_below(&self, paths: &[&FsPath]) -> Result<Vec<TrashEntry>, Error> {
         let mut entries = Vec::new();
         for path in paths {
-            let Some(below) = self.trash_below_one(path, usize::MAX).await? else {
+            let Some(below) = self.trash_below_one(path).await? else {
                 entries = self.trash_all().await?.entries;
                 entries.retain(|entry| paths.iter().any(|path| path.holds(&entry.path)));
                 break;
@@ -183,7 +183,7 @@ impl Client {
     }
 
     /// Returns `None` if the key may read only parts of the tree.
-    async fn trash_below_one(&self, path: &FsPath, enough: usize) -> Result<Option<Vec<TrashEntry>>, Error> {
+    async fn trash_below_one(&self, path: &FsPath) -> Result<Option<Vec<TrashEntry>>, Error> {
         let mut entries: Vec<TrashEntry> = Vec::new();
         loop {
             let after = entries.last().map(|last| (last.path.clone(), last.id.removed));
@@ -199,19 +199,10 @@ impl Client {
                 page => page.context(|| format!("cannot list the trash of {path}"))?,
             };
             entries.extend(page.entries);
-            if !page.more || entries.len() >= enough {
+            if !page.more {
                 return Ok(Some(entries));
             }
         }
-    }
-
-    /// Does what [`Self::trash_below`] does for one path, but stops after about `enough` entries, and says whether it has. It finds
-    /// nothing if the key may not read the path.
-    #[doc(hidden)]
-    pub async fn first_trash_below(&self, path: &FsPath, enough: usize) -> Result<(Vec<TrashEntry>, bool), Error> {
-        let entries = self.trash_below_one(path, enough).await?.unwrap_or_default();
-        let is_cut = entries.len() >= enough;
-        Ok((entries, is_cut))
     }
 
     /// Returns one entry of the trash.

@@ -94,7 +94,7 @@ impl Comparison<'_> {
         };
         let mut removals = self.removals_since(at_ms.unwrap_or(i64::MIN)).await?;
         let is_gone = self.stat(path).await?.is_none();
-        if is_gone
+        if (is_gone || self.options.force && at_ms.is_some())
             && let Some(within) = self.find_within(path, at_ms).await?
             && removals.iter().all(|(entry, _)| entry.id.ino != within.0.id.ino)
         {

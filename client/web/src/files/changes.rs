@@ -17,37 +17,43 @@ use crate::records::random_token;
 const TREE_ENTRIES_MAX: u64 = 200_000;
 
 impl Files {
-    /// Restores the state `source` of `path`, or the state in a snapshot to which `path` leads. Returns its present path.
-    pub(crate) async fn restore(&self, path: &FsPath, source: Source) -> Result<FsPath> {
+    /// Restores the state `source` of `path`, or the state in a snapshot to which `path` leads. It goes `to` another path if the
+    /// entry has been renamed since. Returns where it is now.
+    pub(crate) async fn restore(&self, path: &FsPath, source: Source, to: Option<FsPath>) -> Result<FsPath> {
         let (old, (present, snapshot), path) = (self.find(path).await?, present_path(path), path.clone());
-        self.find(&present).await?;
+        let target = self.find(to.as_ref().unwrap_or(&present)).await?;
+        let state = Box::pin(self.earlier(&old, source)).await?;
+        // A restore takes an entry out of the trash, so nobody may choose just any place for it.
+        if to.is_some() {
+            let history = Box::pin(self.history(&target)).await?;
+            let mut own = history
+                .states
+                .iter()
+                .filter(|own| own.metadata.entry.ino == state.entry.ino);
+            if !own.any(|own| history.present_path(own) == target.path) {
+                return Err(Problem::changed(&target.path));
+            }
+        }
         let source = match (source, snapshot) {
-            (Source::Present, Some(name)) => {
-                self.require((&path, old.entry()?), READ, "read it")?;
-                restore::Source::Snapshot {
-                    path,
-                    name: name.to_owned(),
-                }
-            }
-            (Source::Version(id), None) => {
-                let (_, state) = self
-                    .at(gabion_client::Ino::ROOT)
-                    .find_version(&path, Some(id), filter())
-                    .await?;
-                self.require_version(&old, &state, None).await?;
-                restore::Source::Version { path, id: Some(id) }
-            }
-            (Source::Trash(ino), None) => match self.trashed(&old, ino).await?.entry.is_directory() {
-                true => restore::Source::Removals {
-                    path,
-                    which: Removals::With(ino),
-                },
-                false => restore::Source::Trash(TrashRef::Ino(ino)),
+            (Source::Present, Some(name)) => restore::Source::Snapshot {
+                path,
+                name: name.to_owned(),
             },
+            (Source::Version(id), None) => restore::Source::Version { path, id: Some(id) },
+            (Source::Trash(ino), None) if state.entry.is_directory() => restore::Source::Removals {
+                path,
+                which: Removals::With(ino),
+            },
+            (Source::Trash(ino), None) => restore::Source::Trash(TrashRef::Ino(ino)),
+            (Source::Removed(at_ms), None) => restore::Source::Trash(TrashRef::Within {
+                path,
+                at_ms: Some(at_ms),
+            }),
             _ => return Err(Problem::invalid("The request does not say what to restore.")),
         };
-        let replaces = old.entry().is_ok_and(is_regular) && matches!(source, restore::Source::Trash(_));
+        let replaces = target.entry().is_ok_and(is_regular) && matches!(source, restore::Source::Trash(_));
         let options = restore::Options::default()
+            .to(to)
             .parents(true)
             .force(replaces)
             .permissions(Choice::KeepOwner);
@@ -57,7 +63,7 @@ impl Files {
         );
         let plan = restore::plan(&self.client, &source, &options, &control).await?;
         Box::pin(plan.apply(&control)).await?.outcome.into_result()?;
-        Ok(present)
+        Ok(target.path)
     }
 
     /// Fails unless the person may write a file at `target`. Returns the conditions that make sure that it is still the same place.

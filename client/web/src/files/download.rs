@@ -4,12 +4,13 @@ use std::io;
 use std::ops::Range;
 
 use futures_util::{StreamExt as _, stream};
+use gabion_client::{FileReader, FsPath, Ino, Metadata};
 use hyper::StatusCode;
 
-use super::{Files, Found, Source};
+use super::{Files, Found, Source, filter, is_regular};
 use crate::http::request::Request;
 use crate::http::response::{self, Response};
-use crate::problem::Result;
+use crate::problem::{Problem, Result};
 
 /// Returns the type of a file that a page can show. None of these can contain a script, which is why SVG is missing.
 pub(crate) fn media_type(name: &str) -> Option<&'static str> {
@@ -44,6 +45,29 @@ fn range(header: &str, length: u64) -> Option<Range<u64>> {
 }
 
 impl Files {
+    /// Opens a state of the file at `found`, if the person may read it.
+    pub(crate) async fn open(&self, found: &Found, source: Source) -> Result<(FileReader, Metadata)> {
+        let (reader, opened) = match source {
+            Source::Present => {
+                let (base, rest) = found.handle()?;
+                Box::pin(self.at(base).open(&rest, filter())).await?
+            }
+            Source::Version(id) => Box::pin(self.at(Ino::ROOT).open_version(&found.path, id, filter())).await?,
+            Source::Trash(_) | Source::Removed(_) => {
+                let ino = self.earlier(found, source).await?.entry.ino;
+                Box::pin(self.at(ino).open(&FsPath::root(), filter())).await?
+            }
+        };
+        self.require_state(found, source, &opened)?;
+        match is_regular(&opened) {
+            true => Ok((reader, opened)),
+            false => Err(Problem::invalid(format!(
+                "{} is a special file, and has no content.",
+                found.path
+            ))),
+        }
+    }
+
     pub(crate) async fn download(&self, request: &Request, found: &Found, source: Source) -> Result<Response> {
         let (reader, opened) = self.open(found, source).await?;
         let (name, length) = (found.path.name().unwrap_or_default(), opened.entry.length);

@@ -8,7 +8,6 @@ pub(crate) mod browse;
 mod changes;
 pub(crate) mod download;
 pub(crate) mod history;
-mod past;
 pub(crate) mod upload;
 
 use std::sync::Arc;
@@ -17,10 +16,10 @@ use gabion_client::versions::VersionId;
 use gabion_client::{At, AttributeChange, AttributeFilter, ChangeOptions, Client, FsPath, Ino, Metadata};
 use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
 use gabion_protocol::messages::master::{Computed, VERSIONS_DIRECTORY};
-use gabion_protocol::permissions::{ACL_ATTRIBUTES, Account, Permissions, SEARCH, WINDOWS_ACL};
+use gabion_protocol::permissions::{ACL_ATTRIBUTES, Account, Permissions, READ, SEARCH, WINDOWS_ACL};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-pub(crate) use past::Source;
+pub(crate) use history::Source;
 
 use crate::problem::{Problem, Result};
 use crate::sign_in::people::Person;
@@ -116,10 +115,6 @@ impl Found {
         Ok((self.chain[live].entry.ino, rest))
     }
 
-    fn is_versioned(&self) -> bool {
-        self.chain.iter().any(|above| above.versioning().is_some())
-    }
-
     /// Whether the masters keep the file as an old version when it is replaced.
     fn becomes_version(&self) -> bool {
         let is_null = self
@@ -137,7 +132,7 @@ impl Found {
 /// Returns the filter for all that the checks and the pages need.
 fn filter() -> AttributeFilter {
     AttributeFilter::computed(
-        &[Computed::Posix, Computed::Versions],
+        &[Computed::Posix, Computed::Versions, Computed::PastAccess],
         ACL_ATTRIBUTES.into_iter().chain([WINDOWS_ACL]),
     )
 }
@@ -190,9 +185,12 @@ impl Files {
     }
 
     fn may(&self, entry: &Metadata, wanted: u32) -> bool {
-        self.user
-            .as_ref()
-            .is_none_or(|user| Permissions::of(entry).allows(&user.account, wanted))
+        // As in a mount, passing through a directory in a snapshot needs only its old permissions.
+        let past = entry.past.as_deref().filter(|_| wanted & READ != 0);
+        self.user.as_ref().is_none_or(|user| {
+            Permissions::of(entry).allows(&user.account, wanted)
+                && past.is_none_or(|past| past.allows(&user.account, wanted))
+        })
     }
 
     fn owns(&self, entry: &Metadata) -> bool {
