@@ -48,6 +48,10 @@ fn a_tree_comes_back_as_it_was() {
         quiet trash restore -r /o; [ "$(state /o)" = "$was" ]; [ o/top -ef o/docs/link ]
         fails quota gabion upload - /o/docs/large < <(head -c 2M /dev/zero)
         quiet trash restore -r --all /o; [ -e o/docs/b ]"#,
+        // A directory that has opened since, and a file that was closed before it was deleted
+        r#"fill /q; gabion snapshot create /q@s; chmod 600 q/docs/b; gabion rm --now /q/docs/b; rm q/top; chmod 755 q
+        gabion trash restore /q/top; chmod 700 q; gabion snapshot restore /q/docs@s
+        [ "$(stat -c %a q/top q/docs/b | xargs)" = '600 600' ]; gabion snapshot rm /q@s"#,
         // A replaced file changes places with the present one.
         r#"echo old > p; echo new | gabion upload -f - /p; quiet trash restore /p; [ $(cat p) = old ]
         quiet trash restore /p; [ $(cat p) = new ]"#,

@@ -11,7 +11,7 @@ use crate::{Error, ErrorCode, FsPath, Ino, Metadata, Right, SnapshotInfo};
 
 pub(super) async fn run(of: &Comparison<'_>, steps: &[Step]) -> Result<(), Error> {
     if let Some(account) = &of.options.account {
-        check_account(of, steps, account).await?;
+        check_account(of, steps, account)?;
     }
     let is_allowed = |step: &&Step| match step.act {
         Act::Change | Act::Finish => of.rights.allows(Right::Write, &step.path),
@@ -214,8 +214,7 @@ async fn check_room(
 }
 
 /// Refuses what `account` could not do by hand in a mount. The check goes from the top down, so it names only what they can see.
-async fn check_account(of: &Comparison<'_>, steps: &[Step], account: &Account) -> Result<(), Error> {
-    let root = Permissions::of(&of.inode(Ino::ROOT).await?);
+fn check_account(of: &Comparison<'_>, steps: &[Step], account: &Account) -> Result<(), Error> {
     let changes = steps.iter().filter(|step| step.act != Act::Finish);
     let changed = BTreeSet::from_iter(changes.flat_map(|step| above(&step.path).chain([step.path.clone()])));
     let deny = |path: &FsPath| {
@@ -243,6 +242,7 @@ async fn check_account(of: &Comparison<'_>, steps: &[Step], account: &Account) -
                 READ
             };
             Permissions::of(found).allows(account, wanted)
+                && found.past.as_ref().is_none_or(|past| past.allows(account, wanted))
         };
         if !sides.chain(old.and_then(|old| old.last.as_deref())).all(allows) {
             return deny(path);
@@ -254,7 +254,7 @@ async fn check_account(of: &Comparison<'_>, steps: &[Step], account: &Account) -
     {
         let parent = above(&step.path).next().and_then(|above| of.pairs.get(&above));
         // A directory that the restore brings back is filled as it was.
-        let Some(parent) = parent.map_or(Some(root.clone()), |pair| {
+        let Some(parent) = parent.map_or(Some(of.root.clone()), |pair| {
             pair.present.as_ref().filter(|_| pair.is_same).map(Permissions::of)
         }) else {
             continue;

@@ -104,6 +104,8 @@ pub(super) struct Comparison<'a> {
     pub(super) options: &'a Options,
     pub(super) control: &'a Control,
     pub(super) rights: Rights,
+    /// The permissions of the root directory.
+    pub(super) root: Permissions,
     pub(super) source: FsPath,
     pub(super) target: FsPath,
     pub(super) replaces: Replaces,
@@ -117,8 +119,11 @@ pub(super) struct Comparison<'a> {
 
 /// Returns the filter for all that a restore brings back.
 pub(super) fn filter() -> AttributeFilter {
-    use Computed::{Ordinary, Posix, Revision, Settings, Symlinks, Versions};
-    AttributeFilter::computed::<&str>(&[Ordinary, Posix, Revision, Settings, Symlinks, Versions], [])
+    use Computed::{Ordinary, PastAccess, Posix, Revision, Settings, Symlinks, Versions};
+    AttributeFilter::computed::<&str>(
+        &[Ordinary, PastAccess, Posix, Revision, Settings, Symlinks, Versions],
+        [],
+    )
 }
 
 /// Returns the directories above `path` from the nearest one up, without the root.
@@ -168,6 +173,7 @@ impl<'a> Comparison<'a> {
             options,
             control,
             rights: client.rights().await?.rights,
+            root: Permissions::of(&client.at(Ino::ROOT).stat(&FsPath::root(), filter()).await?),
             source: FsPath::root(),
             target: FsPath::root(),
             replaces: Replaces::Everything,
@@ -398,6 +404,13 @@ impl Pair {
             .present
             .as_ref()
             .filter(|present| kind(present) == kind(&old.found));
-        present.or(old.last.as_deref()).map(Permissions::of)
+        present.or(old.last.as_deref()).map(Permissions::of).or_else(|| {
+            // Of a deleted inode, the masters keep only what decides who may read it.
+            let is_in_snapshot = matches!(&old.origin, Origin::Stored(stored) if stored.is_in_snapshot());
+            let past = old.found.past.as_ref().filter(|_| is_in_snapshot)?;
+            let (mut last, then) = (past.entries.first()?.permissions(), Permissions::of(&old.found));
+            (last.default_acl, last.windows_acl) = (then.default_acl, then.windows_acl);
+            Some(last)
+        })
     }
 }

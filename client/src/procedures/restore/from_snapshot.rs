@@ -106,15 +106,13 @@ impl Comparison<'_> {
     /// Returns the path and the entry of the source in the nearest snapshot `name` that has it, and that the key may read.
     async fn find_in_snapshot(&self, named: &FsPath, name: &str) -> Result<(FsPath, Metadata), Error> {
         let source = &self.source;
-        for owner in std::iter::once(source.clone())
-            .chain(above(source))
-            .chain([FsPath::root()])
-        {
-            let stored = rebase(source, &owner, &snapshot_path(&owner, name)?)?;
-            match self.stat(&stored).await {
-                Ok(Some(found)) => return Ok((stored, found)),
-                Err(error) if error.code() == ErrorCode::WrongRole && owner != *source => break,
-                absent => drop(absent?),
+        let mut snapshots = self.client.snapshots(None).await?;
+        snapshots.retain(|info| info.name == name && info.directory.holds(source));
+        snapshots.sort_by_key(|info| std::cmp::Reverse(info.directory.as_str().len()));
+        for info in snapshots {
+            let stored = rebase(source, &info.directory, &snapshot_path(&info.directory, name)?)?;
+            if let Some(Some(found)) = known(self.stat(&stored).await)? {
+                return Ok((stored, found));
             }
         }
         let why = match self.stat(source).await? {

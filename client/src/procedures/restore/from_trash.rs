@@ -10,7 +10,7 @@ use super::Removals;
 use super::comparison::{Comparison, Old, Origin, Pair, Replaces, above, all, known, rebase};
 use crate::base::error::{Context as _, unpack};
 use crate::versions::split_version_position;
-use crate::{Error, ErrorCode, FsPath, KeptIn, TrashEntry, TrashRef};
+use crate::{Error, ErrorCode, FsPath, KeptIn, Metadata, TrashEntry, TrashRef};
 
 /// The longest pause within one operation. A file server or a gateway is the same process for weeks.
 const PAUSE_MS: i64 = 60_000;
@@ -205,7 +205,9 @@ impl Comparison<'_> {
             removals.iter().map(|(entry, _)| self.inode(entry.id.ino)),
         ))
         .await?;
-        let describe = |((entry, reference), found): (Removal, _)| {
+        let describe = |((entry, reference), mut found): (Removal, Metadata)| {
+            // Earlier releases did not record the directories above an entry.
+            found.past.take_if(|_| entry.origin.is_none());
             let origin = Origin::Trash(reference, entry.origin.and_then(|origin| origin.original));
             (entry.path, Some(Old::new(found, origin)))
         };

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use gabion_protocol::permissions::Guard;
+
 use super::Removals;
 use super::comparison::{Comparison, Old, Origin, Replaces, above, filter, known};
 use super::from_trash::Removal;
@@ -54,10 +56,13 @@ fn stored(root: &FsPath, path: &FsPath, version: &Metadata, versions: &[Metadata
     };
     let is_comparable = |last: &&Metadata| !is_marker(last) && last.entry.is_file() == version.entry.is_file();
     let last = versions.iter().find(is_comparable).cloned().map(Box::new);
-    Ok(Old {
-        last,
-        ..Old::new(version.clone(), Origin::Stored(at))
-    })
+    let mut old = Old::new(version.clone(), Origin::Stored(at));
+    // This stands for directories that earlier releases did not record.
+    let unknown = Guard::only(&version.attributes.owner);
+    if let Some(past) = &mut old.found.past {
+        past.then.retain(|guard| *guard != unknown);
+    }
+    Ok(Old { last, ..old })
 }
 
 impl Comparison<'_> {

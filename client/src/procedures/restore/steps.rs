@@ -97,8 +97,10 @@ impl Step {
 }
 
 /// What the entries of a directory must know about it.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Default)]
 struct Directory {
+    /// The permissions that it will have.
+    permissions: Option<Permissions>,
     /// Whether it or a directory above it lets somebody pass who could not before.
     is_exposed: bool,
     /// Whether its entries change, and whether it keeps newer ones.
@@ -206,6 +208,7 @@ impl<'a> Planner<'a> {
                 _ => {}
             }
         }
+        let is_exposed = is_exposed || of.is_in_place() && self.has_lost_a_guard(path, old);
         let is_live =
             |last: &&Metadata| is_linked && of.is_in_place() && !is_exposed && last.version() == old.found.version();
         let live = old
@@ -231,6 +234,7 @@ impl<'a> Planner<'a> {
                 path.clone(),
                 Directory {
                     is_exposed,
+                    permissions: Some(Permissions::of(&wanted)),
                     ..Directory::default()
                 },
             );
@@ -244,6 +248,15 @@ impl<'a> Planner<'a> {
             ..Step::new(if is_directory { Act::Make } else { Act::Copy }, path, replaced)
         });
         Ok(())
+    }
+
+    /// Returns whether a directory that was above `old` kept somebody out whom those above `path` will admit.
+    fn has_lost_a_guard(&self, path: &FsPath, old: &Old) -> bool {
+        let guards = old.found.past.iter().flat_map(|past| &past.then);
+        guards.map(|guard| guard.permissions()).any(|then| {
+            let now = above(path).filter_map(|above| self.directories.get(&above)?.permissions.as_ref());
+            now.chain([&self.of.root]).all(|now| now.admits_more_than(&then))
+        })
     }
 
     /// Returns whether `old` may take the place of `present`. If not, it either records a conflict or refuses the restore.
@@ -329,8 +342,9 @@ impl<'a> Planner<'a> {
         if is_directory {
             let (now, then) = (Permissions::of(&wanted), Permissions::of(&old.found));
             let has_opened = !is_chosen && old.origin != Origin::Unknown && now.admits_more_than(&then);
-            self.directories.entry(path.clone()).or_default().is_exposed =
-                has_opened || is_exposed && now.mode() & 0o011 != 0;
+            let directory = self.directories.entry(path.clone()).or_default();
+            directory.is_exposed = has_opened || is_exposed && now.mode() & 0o011 != 0;
+            directory.permissions = Some(now);
         }
         let described = |found: &Metadata| {
             let time = found

@@ -186,7 +186,10 @@ fn go_on(cluster: &Cluster, kept: &Value) {
             continue;
         }
         let to = format!("/back/{name}");
-        gabion(&format!("snapshot restore {directory}@{name} --to {to}")).ok();
+        gabion(&format!(
+            "snapshot restore --old-permissions {directory}@{name} --to {to}"
+        ))
+        .ok();
         let restored = content(&catalogue::tree(cluster, &to), &to);
         assert_eq!(restored, content(&snapshot["shows"], shown), "{directory}@{name}");
         if snapshot["locked_until"].is_null() {
