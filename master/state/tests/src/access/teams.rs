@@ -81,8 +81,8 @@ impl Tree {
                 }
                 Some(_) => continue,
                 None if !after.live.contains_key(&place(self).0) => continue,
-                None if after.trash.iter().any(is_new_in_trash) => AuditAction::Trash,
                 None if after.live.values().any(|other| other == at) => AuditAction::Replace,
+                None if after.trash.iter().any(is_new_in_trash) => AuditAction::Trash,
                 None => AuditAction::Remove,
             };
             records.push((action, at.clone(), None));

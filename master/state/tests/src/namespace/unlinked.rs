@@ -46,7 +46,10 @@ fn a_replaced_file_stays_whole_for_its_readers_and_then_goes_at_once() {
         let mut client = Client::new(&machine, 1);
         let file = client.put(&mut machine, "/f", 3);
         match replace {
-            true => drop(client.put(&mut machine, "/f", 1)),
+            true => {
+                client.put(&mut machine, "/f", 1);
+                machine.tick(TRASH_MS);
+            }
             false => drop(client.run(&mut machine, remove("/f", false)).unwrap()),
         }
         machine.tick(STAY_MS - 1);

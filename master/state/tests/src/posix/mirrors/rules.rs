@@ -370,3 +370,26 @@ fn a_directory_is_implicit_at_the_target_only_if_it_is_at_the_source() {
     });
     assert_eq!(found, [DirectoryUse::Implicit, DirectoryUse::Explicit]);
 }
+
+#[test]
+fn the_trash_of_a_target_gets_what_a_round_removes_under_its_former_path() {
+    use gabion_protocol::messages::master::TrashCause::{Removed, Replaced};
+
+    let (mut source, mut target) = pair_at(6);
+    source.edit_at("/m/d", create_directory()).unwrap();
+    for at in ["/m/d/f", "/m/d/moved", "/m/g"] {
+        source.edit_at(at, create_file()).unwrap();
+    }
+    target.follow(&mut source);
+    let directory = target.inode_at("/m/d");
+    source.run(rename("/m/d/moved", "/m/g", true)).unwrap();
+    source.run(remove("/m/d", true)).unwrap();
+    target.follow(&mut source);
+    let entries = read::trash_below(&target.machine.rows, &FsPath::root(), None, 9)
+        .unwrap()
+        .entries;
+    let origin = |at: usize| entries[at].origin.clone().unwrap();
+    let found = Vec::from_iter((0..entries.len()).map(|at| (entries[at].path.as_str(), origin(at).cause)));
+    assert_eq!(found, [("/m/d", Removed), ("/m/d/f", Removed), ("/m/g", Replaced)]);
+    assert_eq!((entries[0].id.ino, origin(1).directory), (directory, directory));
+}
