@@ -358,10 +358,8 @@ fn a_directory_is_implicit_at_the_target_only_if_it_is_at_the_source() {
     use gabion_protocol::messages::master::{AttributeFilter, Computed, DirectoryUse};
 
     let (mut source, mut target) = pair_at(6);
-    let (parents, mode) = (true, 0o755);
-    source
-        .edit_at("/m/above/asked", EditAction::Mkdir { parents, mode })
-        .unwrap();
+    let (path, parents, mode) = (path("/m/above/asked"), true, 0o755);
+    source.run(ClientCommand::Mkdir { path, parents, mode }).unwrap();
     target.follow(&mut source);
     let filter = AttributeFilter::computed::<&str>(&[Computed::DirectoryUse], []);
     let found = ["/m/above", "/m/above/asked"].map(|at| {
