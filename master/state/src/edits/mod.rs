@@ -351,7 +351,14 @@ fn act(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, target: &Target, wall_m
             exchange::run(tx, path?, &other)
         }
         EditAction::Restore { what, ino, replace } => {
-            let may_link = edit.options.attributes == AttributeUpdate::default();
+            let update = &edit.options.attributes;
+            let may_link = (update.mode, update.modified_ms) == (None, None)
+                && update.changes.iter().all(|change| {
+                    matches!(
+                        change,
+                        AttributeChange::RequireAncestor { .. } | AttributeChange::RequireRevision(_)
+                    )
+                });
             restores::install(tx, (what, *ino), path?, *replace, may_link)
         }
         EditAction::Share(range) => {
