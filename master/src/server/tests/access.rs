@@ -75,7 +75,7 @@ fn queries(target: &Target, session: SessionId) -> Vec<(Needs, Call)> {
         Read: AboutSnapshots(SnapshotQuery::Diff { older: directory(), newer: directory(), after: None }),
         Read: Trash { after: None, limit: 9 },
         Read: TrashBelow { path: path("/t/a/d"), after: None },
-        Read: History { path: file(), part: gabion_protocol::messages::master::HistoryPart::Snapshots(None) },
+        Read: History { path: file(), part: HistoryPart::Snapshots(None) },
         Read: Trashed { what: target.trash.clone() },
         Read: CheckRight { path: file(), right: Right::Read },
         Write: CheckRight { path: file(), right: Right::Write },

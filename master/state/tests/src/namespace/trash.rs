@@ -376,7 +376,7 @@ fn create(at: &str) -> ClientCommand {
 fn the_restoring_edit_replaces_only_on_request_and_destroys_no_tree() {
     use gabion_protocol::messages::master::{ChangeOptions, Edit, EditAction};
     let mut machine = Machine::new();
-    let level = gabion_state::LEVEL_KNOWN;
+    let level = LEVEL_KNOWN;
     machine.apply(&Command::SetLevel { level }).0.unwrap();
     let mut client = Client::new(&machine, 1);
     let file = client.put(&mut machine, "/d/f", 1).ino;
