@@ -220,3 +220,16 @@ fn a_mount_uses_a_trash_that_was_turned_on_after_it_started() {
     set("1d");
     mount.run("gabion upload - /g <<< old; rm g; gabion trash restore /g");
 }
+
+#[test]
+fn undoing_an_operation_covers_all_of_its_processes_and_no_other_program() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    Mount::start(&cluster, &[]).run(
+        r#"mkdir d; echo old | tee d/{a,b,earlier} > $L/old; echo new > $L/new
+        rm d/earlier; find d -type f -exec rm {} \;
+        gabion trash restore -r /d; [ "$(gabion ls -1 /d | xargs)" = "a b" ]
+        cp $L/new d/a; cp $L/new d/b
+        gabion trash restore -r --force /d; [ "$(gabion cat /d/a /d/b | xargs)" = "new old" ]"#,
+    );
+}

@@ -75,6 +75,8 @@ pub(crate) struct EditOptions {
     pub(crate) writer: Option<u32>,
     /// For an append that has passed through the kernel's pages: the offset at which the kernel has put it.
     pub(crate) cached_at: Option<u64>,
+    /// The program that truncates the file to nothing. The trash records it.
+    pub(crate) actor: Option<Actor>,
 }
 
 /// Appends, or one allocation, or other edits.
@@ -93,6 +95,8 @@ pub(super) struct Batch {
     pub(super) may_end_in_mid_write: bool,
     /// Whether the program has closed the file after these edits.
     pub(super) ends_draft: bool,
+    /// The program that has truncated the file to nothing, if one has.
+    pub(super) actor: Option<Actor>,
     /// The authors of the edits. If one of them loses a lock, the batch is discarded.
     authors: Vec<Author>,
     /// Bytes that were written, also those that were overwritten since: they may be part of the same allocation.
@@ -112,6 +116,7 @@ impl Batch {
             is_awaited: false,
             may_end_in_mid_write: false,
             ends_draft: false,
+            actor: None,
             authors: Vec::new(),
             bytes: 0,
             began: Instant::now(),
@@ -199,12 +204,7 @@ impl Batch {
             times,
             ends_draft: self.ends_draft,
         };
-        // The trash records who has truncated a file to nothing.
-        let author = self.authors.first().filter(|_| cut == Some(0));
-        let actor = author.map(|author| Actor {
-            uid: author.user(),
-            process: 0,
-        });
+        let actor = self.actor;
         let user = OptionFuture::from(actor.map(|actor| context.owners.describe(actor.uid))).await;
         let by = user.as_deref().zip(actor);
         let attempt = |clients: Clients| {

@@ -151,6 +151,11 @@ impl Filesystem {
             });
             let options = EditOptions {
                 drops_privileges,
+                actor: if length == 0 {
+                    Some(self.actor(caller).await)
+                } else {
+                    None
+                },
                 ..EditOptions::default()
             };
             self.edit(handle, Edit::Truncate(length), options).await?;

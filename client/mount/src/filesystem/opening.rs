@@ -56,11 +56,17 @@ impl Filesystem {
         if may_be_replaced && !is_repeated {
             return Err(self.calls.lock().repeat_open(&id, None, Instant::now()));
         }
-        self.prepare(handle?, flags, drops_privileges).await
+        self.prepare(handle?, flags, drops_privileges, caller).await
     }
 
     /// Brings the kernel's pages of a file that has just been opened up to date, and applies `O_TRUNC`.
-    async fn prepare(&self, mut handle: Handle, flags: OFlag, drops_privileges: bool) -> Result<Handle> {
+    async fn prepare(
+        &self,
+        mut handle: Handle,
+        flags: OFlag,
+        drops_privileges: bool,
+        caller: Caller,
+    ) -> Result<Handle> {
         if handle.file.is_length_uncertain() {
             // A failure is reported to the writers.
             let _ = handle.file.flush().await;
@@ -68,7 +74,7 @@ impl Filesystem {
         }
         handle.file.drop_stale_pages().await;
         if flags.contains(OFlag::O_TRUNC) {
-            match self.truncate_at_open(&handle, drops_privileges).await {
+            match self.truncate_at_open(&handle, drops_privileges, caller).await {
                 // Another client has removed the file. The writes through this handle report that.
                 Err(Errno::ESTALE) => handle.miss_truncation(),
                 truncated => truncated?,
@@ -78,7 +84,7 @@ impl Filesystem {
     }
 
     /// Does what `O_TRUNC` asks for. The truncation is never buffered, because it would erase what other machines write meanwhile.
-    async fn truncate_at_open(&self, handle: &Handle, drops_privileges: bool) -> Result<()> {
+    async fn truncate_at_open(&self, handle: &Handle, drops_privileges: bool, caller: Caller) -> Result<()> {
         // Other clients wait for the write-back queue, so their writes cannot overtake it.
         let may_be_queued = self
             .context
@@ -86,6 +92,7 @@ impl Filesystem {
         let options = EditOptions {
             drops_privileges,
             is_durable: !may_be_queued,
+            actor: Some(self.actor(caller).await),
             ..EditOptions::default()
         };
         self.edit(handle, Edit::Truncate(0), options).await?;
@@ -246,7 +253,7 @@ impl Filesystem {
         if would_lose_writes(&handle) {
             return Ok(None);
         }
-        let handle = self.prepare(handle, flags, call.drops_privileges).await?;
+        let handle = self.prepare(handle, flags, call.drops_privileges, call.caller).await?;
         Ok(Some((handle.file.stat().uncached(), handle)))
     }
 

@@ -8,12 +8,11 @@ use std::time::{Duration, Instant};
 
 use gabion_client::{Ino, Precondition};
 use gabion_protocol::messages::master::{Actor, EditAction};
-use procfs_core::process::Status;
 
 use super::tables::Filesystem;
 use crate::context::Change;
 use crate::file::OpenFile;
-use crate::kernel::callers::{Caller, parse_proc};
+use crate::kernel::callers::{Caller, program_of};
 use crate::locks::Author;
 use crate::posix::errors::{Errno, Result};
 use crate::posix::nodes::{Node, Place};
@@ -69,10 +68,7 @@ impl Filesystem {
         let Some(thread) = thread else {
             return Actor { uid, process: 0 };
         };
-        let find = async {
-            let status = Box::pin(parse_proc::<Status>(Some(thread), "status")).await;
-            status.map_or(thread, |status| status.tgid.cast_unsigned())
-        };
+        let find = Box::pin(program_of(thread));
         let process = self.context.history.process_of(thread, find).await;
         Actor { uid, process }
     }

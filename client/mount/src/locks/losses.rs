@@ -37,11 +37,6 @@ pub(crate) struct Author {
 }
 
 impl Author {
-    /// Returns the user who makes the change.
-    pub(crate) fn user(self) -> u32 {
-        self.users[0]
-    }
-
     fn scopes(self) -> impl Iterator<Item = Scope> {
         self.users
             .into_iter()

@@ -136,6 +136,7 @@ impl OpenFile {
                     let ends_page = |offset| u64::is_multiple_of(offset + edit.data_bytes() as u64, PAGE_BYTES_MIN);
                     batch.may_end_in_mid_write = options.cached_at.is_some_and(ends_page);
                     batch.add(edit, author, now, memory);
+                    batch.actor = batch.actor.or(options.actor);
                     // Another client may have set the bits since this mount last saw the mode.
                     if options.drops_privileges {
                         batch.update(Update::dropping_privileges(), author);

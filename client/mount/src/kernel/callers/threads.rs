@@ -10,6 +10,9 @@ use procfs_core::process::{Stat, Status};
 /// The pause between two looks at a thread that waits for a processor.
 const SCHEDULING_PAUSE: Duration = Duration::from_millis(2);
 
+/// The most parents that are examined to find the program of a process.
+const ANCESTORS_MAX: usize = 8;
+
 /// A system call in which a thread is blocked.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct SystemCall {
@@ -60,6 +63,25 @@ pub(crate) async fn until_scheduled(thread: u32) {
     {
         tokio::time::sleep(SCHEDULING_PAUSE).await;
     }
+}
+
+/// Returns the first process of the program that `thread` works for. Programs such as `rsync` fork helpers, and `find` and `xargs` start
+/// a command many times.
+pub(crate) async fn program_of(thread: u32) -> u32 {
+    let Some(mut process) = parse_proc::<Status>(Some(thread), "status").await else {
+        return thread;
+    };
+    for _ in 0..ANCESTORS_MAX {
+        let parent = parse_proc::<Status>(Some(process.ppid.cast_unsigned()), "status").await;
+        let is_same_program = |parent: &Status| {
+            parent.euid == process.euid && (parent.name == process.name || ["find", "xargs"].contains(&&*parent.name))
+        };
+        match parent.filter(is_same_program) {
+            Some(parent) => process = parent,
+            None => break,
+        }
+    }
+    process.tgid.cast_unsigned()
 }
 
 /// Parses a `file` about `thread` from `/proc`, unless the mount cannot see that thread.

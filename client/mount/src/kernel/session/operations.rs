@@ -319,6 +319,7 @@ impl AsyncFilesystem for Requests {
             is_durable: handle.is_direct && (self.is_sync || flags.contains(OFlag::O_DSYNC)),
             writer: request.uid().filter(|_| !how.contains(WriteFlags::FUSE_WRITE_CACHE)),
             cached_at: None,
+            actor: None,
         };
         // With large pages, a request can have more bytes than a small mount has memory for.
         let mut written = 0;
