@@ -48,9 +48,9 @@ pub(crate) struct Options {
     /// Begin at the previous feature level, and raise it during the faults
     #[arg(long, conflicts_with_all = ["scenarios", "scenario"])]
     upgrade: bool,
-    /// Inject faults for this long, instead of the 4 to 20 seconds that a seed chooses
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=3600))]
-    #[arg(conflicts_with_all = ["scenarios", "scenario"])]
+    /// Inject faults for this long, instead of the 4 to 20 seconds that a seed chooses. The scenario of churn runs for this long.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    #[arg(conflicts_with = "scenarios")]
     fault_seconds: Option<u64>,
     /// Run each seed twice, and fail if the traces differ
     #[arg(long)]
