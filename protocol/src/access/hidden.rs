@@ -11,3 +11,7 @@ pub const HIDDEN_PREFIX: &str = "\0hidden:";
 /// in eight big-endian bytes. Compare it with [`crate::messages::master::Metadata::path_revisions`] to learn whether a file has been at
 /// its path ever since.
 pub const STAMP_PREFIX: &str = "\0hidden:stamp.";
+
+/// The attribute of a delete marker that names the operation which has removed the file **[format]**. It has the number that an entry of
+/// the trash would have, in eight big-endian bytes. The marker that a rename leaves has none.
+pub const MARKER_OPERATION: &str = "\0hidden:operation";

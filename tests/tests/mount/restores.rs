@@ -52,11 +52,15 @@ fn a_tree_comes_back_as_it_was() {
         r#"fill /q; gabion snapshot create /q@s; chmod 600 q/docs/b; gabion rm --now /q/docs/b; rm q/top; chmod 755 q
         gabion trash restore /q/top; chmod 700 q; gabion snapshot restore /q/docs@s
         [ "$(stat -c %a q/top q/docs/b | xargs)" = '600 600' ]; gabion snapshot rm /q@s"#,
+        // Files that have moved into a private directory
+        r#"fill /r; mkdir -m 700 r/private; gabion snapshot create /r@s; mv r/docs/b r/docs/old r/private; chmod 755 r
+        gabion snapshot restore /r/docs@s; [ "$(stat -c %a r/docs/{b,old} | xargs)" = '600 700' ]; gabion snapshot rm /r@s"#,
         // A replaced file changes places with the present one.
         r#"echo old > p; echo new | gabion upload -f - /p; quiet trash restore /p; [ $(cat p) = old ]
         quiet trash restore /p; [ $(cat p) = new ]"#,
         // A removal in a versioned directory
-        r#"gabion mkdir /w; gabion versions enable /w; fill /w/h; was=$(state /w/h); rm -r w/h
+        r#"gabion mkdir /w; gabion versions enable /w; fill /w/h; rm w/h/docs/b; mv w/h/top w/h/renamed
+        was=$(state /w/h); rm -r w/h
         quiet trash restore -r /w/h; [ "$(state /w/h)" = "$was" ]
         fails 'old versions' gabion rm -r /w; [ "$(state /w/h)" = "$was" ]; gabion versions rm --all /w"#,
         // Suspended versioning

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use gabion_protocol::access::hidden::MARKER_OPERATION;
 use gabion_protocol::messages::master::{Computed, MetadataRead, Response};
-use gabion_protocol::permissions::{OWNER_BITS, Permissions};
+use gabion_protocol::permissions::{Guard, OWNER_BITS, PastAccess, Permissions};
 use gabion_protocol::text::printable;
 
 use super::Options;
@@ -67,6 +68,27 @@ impl Old {
         Self::new(found, Origin::Unknown).into_parent()
     }
 
+    pub(super) fn is_version(&self) -> bool {
+        matches!(self.origin, Origin::Stored(_)) && self.found.version_info().is_some_and(|info| info.is_old)
+    }
+
+    /// Returns the closed directories that were above it then, and those that are above its inode now.
+    pub(super) fn guards(&self) -> impl Iterator<Item = &Guard> {
+        // The masters put this guard in place of directories that earlier releases did not record.
+        let unknown = Guard::only(&self.found.attributes.owner);
+        let is_placed =
+            matches!(&self.origin, Origin::Stored(stored) if stored.is_in_snapshot()) && self.last.is_some();
+        let past = self.found.past.iter();
+        let then = past
+            .clone()
+            .flat_map(|past| &past.then)
+            .map(|guard| (guard, !self.is_version()));
+        let now = past.flat_map(|past| &past.now).map(move |guard| (guard, is_placed));
+        then.chain(now)
+            .filter(move |(guard, is_known)| *is_known || **guard != unknown)
+            .map(|(guard, _)| guard)
+    }
+
     pub(super) fn into_parent(self) -> Self {
         Self {
             is_parent: true,
@@ -120,9 +142,9 @@ pub(super) struct Comparison<'a> {
 /// Returns the filter for all that a restore brings back.
 pub(super) fn filter() -> AttributeFilter {
     use Computed::{Ordinary, PastAccess, Posix, Revision, Settings, Symlinks, Versions};
-    AttributeFilter::computed::<&str>(
+    AttributeFilter::computed(
         &[Ordinary, PastAccess, Posix, Revision, Settings, Symlinks, Versions],
-        [],
+        [MARKER_OPERATION],
     )
 }
 
@@ -161,6 +183,10 @@ pub(super) fn known<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
 /// Awaits `work` concurrently, and returns the results in order.
 pub(super) async fn all<T>(work: Vec<impl Future<Output = Result<T, Error>>>) -> Result<Vec<T>, Error> {
     stream::iter(work).buffered(AT_ONCE).try_collect().await
+}
+
+async fn past_of(client: &Client, stored: &FsPath) -> Result<Option<Box<PastAccess>>, Error> {
+    Ok(client.at(Ino::ROOT).stat(stored, filter()).await?.past)
 }
 
 impl<'a> Comparison<'a> {
@@ -345,6 +371,24 @@ impl<'a> Comparison<'a> {
 
     /// Finds out which pairs have the same content, and what has become of the inodes that must be copied.
     pub(super) async fn examine(&mut self) -> Result<(), Error> {
+        // A listing of versions does not say who may read them.
+        let is_listed = |old: &&mut Old| old.is_version() && old.found.past.is_none();
+        let listed = Vec::from_iter(
+            self.pairs
+                .values_mut()
+                .filter_map(|pair| pair.old.as_mut())
+                .filter(is_listed),
+        );
+        let mut reads = Vec::new();
+        for old in &listed {
+            if let Origin::Stored(stored) = &old.origin {
+                reads.push(past_of(&self.client, stored));
+            }
+        }
+        let pasts = all(reads).await?;
+        for (old, past) in listed.into_iter().zip(pasts) {
+            old.found.past = past;
+        }
         let found = all(Vec::from_iter(
             self.pairs.iter().map(|(path, pair)| self.examine_one(path, pair)),
         ))

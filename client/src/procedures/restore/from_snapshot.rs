@@ -166,6 +166,8 @@ impl Comparison<'_> {
                 present: None,
                 ..
             }) = self.pairs.get(target)
+            // Its newer files must not leave a closed directory.
+            && old.found.past.as_ref().is_none_or(|past| past.now.is_empty())
             && let Some((from, present)) = newer.remove(&old.found.entry.ino)
             && self.versioning_above(&from).or(self.versioning_above(target)).is_none()
             && let Some(moved) = self.pairs.remove(&from)

@@ -13,7 +13,7 @@ use crate::versions::split_version_position;
 use crate::{Error, ErrorCode, FsPath, KeptIn, Metadata, TrashEntry, TrashRef};
 
 /// The longest pause within one operation. A file server or a gateway is the same process for weeks.
-const PAUSE_MS: i64 = 60_000;
+pub(super) const PAUSE_MS: i64 = 60_000;
 
 /// An entry of the trash, and how the masters find it.
 pub(super) type Removal = (TrashEntry, TrashRef);

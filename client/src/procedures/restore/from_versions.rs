@@ -2,18 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gabion_protocol::permissions::Guard;
+use gabion_protocol::access::hidden::MARKER_OPERATION;
 
 use super::Removals;
 use super::comparison::{Comparison, Old, Origin, Replaces, above, filter, known};
-use super::from_trash::Removal;
+use super::from_trash::{PAUSE_MS, Removal};
 use crate::procedures::tree::lookup::is_absent;
 use crate::procedures::tree::place::remote_below;
 use crate::versions::{VERSIONS_DIRECTORY, VersionId, VersionPage, Versioning, archived_path, existed_since_ms};
 use crate::{Error, ErrorCode, FsPath, Ino, KeptIn, KeyQuery, Metadata, Walk};
-
-/// The longest pause between the delete markers of one operation. Unlike the entries of the trash, they do not name it.
-const PAUSE_MS: i64 = 1_000;
 
 fn is_marker(version: &Metadata) -> bool {
     version.version_info().is_some_and(|info| info.is_marker)
@@ -56,13 +53,10 @@ fn stored(root: &FsPath, path: &FsPath, version: &Metadata, versions: &[Metadata
     };
     let is_comparable = |last: &&Metadata| !is_marker(last) && last.entry.is_file() == version.entry.is_file();
     let last = versions.iter().find(is_comparable).cloned().map(Box::new);
-    let mut old = Old::new(version.clone(), Origin::Stored(at));
-    // This stands for directories that earlier releases did not record.
-    let unknown = Guard::only(&version.attributes.owner);
-    if let Some(past) = &mut old.found.past {
-        past.then.retain(|guard| *guard != unknown);
-    }
-    Ok(Old { last, ..old })
+    Ok(Old {
+        last,
+        ..Old::new(version.clone(), Origin::Stored(at))
+    })
 }
 
 impl Comparison<'_> {
@@ -288,20 +282,20 @@ impl Comparison<'_> {
         which: Removals,
         removals: &mut Vec<Removal>,
     ) -> Result<Vec<(FsPath, Old, i64)>, Error> {
-        let (Some((root, _)), false) = (self.versioned_directory().await?, which == Removals::All) else {
+        let Some((root, _)) = self.versioned_directory().await? else {
             return Ok(Vec::new());
         };
-        let mut removed = Vec::new();
+        let mut removed = Vec::<(i64, Option<u64>, FsPath, Old)>::new();
         let mut choose = |path: FsPath, versions: &[Metadata]| {
             if let [marker, last, ..] = versions
                 && is_marker(marker)
                 && !is_marker(last)
             {
-                removed.push((
-                    path.clone(),
-                    stored(&root, &path, last, versions)?,
-                    existed_since_ms(marker),
-                ));
+                let operation = marker
+                    .attribute(MARKER_OPERATION)
+                    .and_then(|bytes| bytes.try_into().ok());
+                let old = stored(&root, &path, last, versions)?;
+                removed.push((existed_since_ms(marker), operation.map(u64::from_be_bytes), path, old));
             }
             Ok(())
         };
@@ -309,25 +303,36 @@ impl Comparison<'_> {
         if known(self.each_key(&self.source, "", choose).await)?.is_none() {
             self.warn("versions keep the files that were removed there, and this key may not read those");
         }
-        let mut times = Vec::from_iter(
-            removed
-                .iter()
-                .map(|(_, _, ms)| *ms)
-                .chain(removals.iter().map(|(entry, _)| entry.removed_ms)),
-        );
-        times.sort_unstable();
-        let after_pause = times
-            .windows(2)
-            .rfind(|pair| pair[1].saturating_sub(pair[0]) > PAUSE_MS);
-        let mut since_ms = after_pause.map_or(i64::MIN, |pair| pair[1]);
-        match (which, removals.first(), removals.last()) {
-            (Removals::Since(at_ms), ..) => since_ms = at_ms,
-            (_, Some((last, _)), _) if last.removed_ms < since_ms => removals.clear(),
-            (_, _, Some((first, _))) => since_ms = since_ms.min(first.removed_ms),
-            _ => {}
+        removed.sort_by_key(|(removed_ms, ..)| std::cmp::Reverse(*removed_ms));
+        let operation = |(entry, _): &Removal| entry.origin.as_ref().map(|origin| origin.operation);
+        let mut last = removals
+            .first()
+            .map(|removal| (removal.0.removed_ms, operation(removal)));
+        if let Some((removed_ms, operation, ..)) = removed.iter().find(|(_, operation, ..)| operation.is_some())
+            && which == Removals::Last
+            && last.is_none_or(|(last_ms, _)| last_ms < *removed_ms)
+        {
+            if last.is_some_and(|(_, other)| other != *operation) {
+                removals.clear();
+            }
+            last = Some((*removed_ms, *operation));
         }
-        removed.retain(|(_, _, removed_ms)| *removed_ms >= since_ms);
-        Ok(removed)
+        let first_ms = removals.last().map_or(i64::MAX, |(entry, _)| entry.removed_ms);
+        removed.retain(|(removed_ms, operation, ..)| match (which, &mut last) {
+            (Removals::Since(at_ms), _) => *removed_ms >= at_ms,
+            (Removals::All, _) => operation.is_some(),
+            (_, Some((since_ms, wanted))) if *wanted == *operation => {
+                let belongs = (*since_ms).min(first_ms).saturating_sub(*removed_ms) <= PAUSE_MS;
+                *since_ms = if belongs { *removed_ms } else { *since_ms };
+                belongs
+            }
+            _ => false,
+        });
+        Ok(Vec::from_iter(
+            removed
+                .into_iter()
+                .map(|(removed_ms, _, path, old)| (path, old, removed_ms)),
+        ))
     }
 
     /// Returns the versioned directory at or above the source.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use gabion_protocol::access::s3::{BUCKET_PREFIX, CREATED, OBJECT_ACL};
 use gabion_protocol::permissions::{
-    Intent, NewEntry, Permissions, SETGID, SETUID, WINDOWS_ACL, decide as permissions_for,
+    Guard, Intent, NewEntry, Permissions, SETGID, SETUID, WINDOWS_ACL, decide as permissions_for,
 };
 
 use super::comparison::{Comparison, Old, Origin, Pair, Replaces, above, links};
@@ -250,10 +250,9 @@ impl<'a> Planner<'a> {
         Ok(())
     }
 
-    /// Returns whether a directory that was above `old` kept somebody out whom those above `path` will admit.
+    /// Returns whether a directory above `old`, then or now, keeps somebody out whom those above `path` will admit.
     fn has_lost_a_guard(&self, path: &FsPath, old: &Old) -> bool {
-        let guards = old.found.past.iter().flat_map(|past| &past.then);
-        guards.map(|guard| guard.permissions()).any(|then| {
+        old.guards().map(Guard::permissions).any(|then| {
             let now = above(path).filter_map(|above| self.directories.get(&above)?.permissions.as_ref());
             now.chain([&self.of.root]).all(|now| now.admits_more_than(&then))
         })
@@ -399,6 +398,22 @@ impl<'a> Planner<'a> {
             },
             kind,
         );
+        // The inode may have been closed under another name, or after another file had replaced it.
+        let is_copied = pair.present.is_none() && matches!(old.origin, Origin::Stored(_));
+        for guard in old.found.past.iter().flat_map(|past| &past.entries) {
+            if is_copied && guard.owner == both.owner {
+                let mut last = guard.permissions();
+                (last.default_acl, last.windows_acl) = (both.default_acl.clone(), both.windows_acl.clone());
+                both = permissions_for(
+                    Intent::Restore {
+                        old: &both,
+                        last: &last,
+                        is_exposed,
+                    },
+                    kind,
+                );
+            }
+        }
         if kind == NewEntry::File
             && options
                 .account

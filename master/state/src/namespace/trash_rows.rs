@@ -43,7 +43,6 @@ pub(crate) fn insert(
     wall_ms: i64,
 ) -> Result<(), RowsError> {
     let (sender, actor) = (tx.command.sender(), tx.command.actor());
-    let client = tx.command.client.map_or(0, |client| client.session.client());
     let origin = tx.is_upgraded().then(|| TrashOrigin {
         directory,
         cause,
@@ -51,7 +50,7 @@ pub(crate) fn insert(
         key: sender.map(|sender| sender.key.clone()),
         user: sender.and_then(|sender| sender.user.clone()),
         uid: actor.map(|actor| actor.uid),
-        operation: u64::from(client) << 32 | u64::from(actor.map_or(0, |actor| actor.process)),
+        operation: tx.command.operation(),
         original,
         lived_ms: since.map(|since| tx.now().0.saturating_sub(since.0)),
     });

@@ -92,6 +92,12 @@ impl<'a> Invocation<'a> {
         actors.get(self.edit.position).or_else(|| actors.last()).copied()
     }
 
+    /// Returns a number that is equal for the commands of one program.
+    pub(crate) fn operation(&self) -> u64 {
+        let client = self.client.map_or(0, |client| client.session.client());
+        u64::from(client) << 32 | u64::from(self.actor().map_or(0, |actor| actor.process))
+    }
+
     pub(crate) fn umask(&self) -> u32 {
         self.client.and_then(|client| client.umask).unwrap_or(USUAL_UMASK)
     }

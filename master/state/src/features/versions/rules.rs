@@ -5,6 +5,7 @@
 
 use std::slice;
 
+use gabion_protocol::access::hidden::MARKER_OPERATION;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::DRAFT_MS;
 use gabion_protocol::path::FsPath;
@@ -192,7 +193,15 @@ fn leave(tx: &mut Tx<'_>, slots: &[Slot], ino: Ino, inode: &mut Inode, why: Depa
             (false, _) => {}
         }
         if why != Departure::Replaced {
-            record_removal(tx, slot, inode.is_symlink())?;
+            let (marker, _) = record_removal(tx, slot, inode.is_symlink())?;
+            if why == Departure::Removed && tx.is_upgraded() {
+                let mut attributes = key::Attributes::default();
+                let operation = tx.command.operation().to_be_bytes();
+                attributes
+                    .extended
+                    .insert(MARKER_OPERATION.to_owned(), operation.to_vec());
+                tx.put_attributes(marker, attributes);
+            }
         }
     }
     Ok(is_archived)

@@ -5,6 +5,7 @@ use crate::history::slot::{self, Found, Slot};
 use crate::history::version_index;
 use crate::store::key::{Body, Content, Inode, InodeKey, Version};
 use crate::store::tx::{ApplyError, Tx};
+use gabion_protocol::ids::Ino;
 
 /// The low bits of a version's number, which come from the revision.
 const REVISION_BITS: u32 = 20;
@@ -67,7 +68,7 @@ pub(super) fn next_file(tx: &mut Tx<'_>, slots: &[Slot], after: u64) -> Result<V
 /// Adds a delete marker to a slot without a current file. A symlink there stays the newest version.
 pub(crate) fn add_marker(tx: &mut Tx<'_>, slot: &Slot) -> Result<(), ApplyError> {
     let symlink = slot::find(tx.rows(), &slot.path, None)?.filter(|found| found.is_symlink && !found.version.is_old);
-    let marker = record_removal(tx, slot, false)?;
+    let (_, marker) = record_removal(tx, slot, false)?;
     if let Some(Found { ino, version, .. }) = symlink {
         let mut inode = tx.require(&InodeKey(ino))?;
         inode.set_version(Version {
@@ -80,7 +81,7 @@ pub(crate) fn add_marker(tx: &mut Tx<'_>, slot: &Slot) -> Result<(), ApplyError>
 }
 
 /// Adds the delete marker of a file or a symlink. That of a symlink is a symlink too, so that S3 does not list it.
-pub(super) fn record_removal(tx: &mut Tx<'_>, slot: &Slot, of_symlink: bool) -> Result<Version, ApplyError> {
+pub(super) fn record_removal(tx: &mut Tx<'_>, slot: &Slot, of_symlink: bool) -> Result<(Ino, Version), ApplyError> {
     let version = Version {
         is_marker: true,
         ..next(tx, std::slice::from_ref(slot), 0)?
@@ -92,7 +93,7 @@ pub(super) fn record_removal(tx: &mut Tx<'_>, slot: &Slot, of_symlink: bool) -> 
     };
     let (ino, inode) = (tx.next_ino()?, Inode::new(body, 0o444, version.created_ms, tx.moment()));
     archive::insert(tx, slot, ino, inode, version)?;
-    Ok(version)
+    Ok((ino, version))
 }
 
 /// Adds a delete marker if an old file or symlink would otherwise be the newest version.

@@ -135,7 +135,10 @@ impl World {
                 assert!(!part.contains(&0), "{at} stores a hole");
                 bytes[row.offset as usize..][..part.len()].copy_from_slice(part);
             }
-            let attributes = key::get(rows, &AttributesKey(ino)).unwrap().unwrap_or_default();
+            let attributes = key::get(rows, &AttributesKey(ino))
+                .unwrap()
+                .unwrap_or_default()
+                .without_hidden();
             let entries_modified = key::get(rows, &TotalKey(ino))
                 .unwrap()
                 .and_then(|total| total.modified());
