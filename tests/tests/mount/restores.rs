@@ -55,6 +55,11 @@ fn a_tree_comes_back_as_it_was() {
         // Files that have moved into a private directory
         r#"fill /r; mkdir -m 700 r/private; gabion snapshot create /r@s; mv r/docs/b r/docs/old r/private; chmod 755 r
         gabion snapshot restore /r/docs@s; [ "$(stat -c %a r/docs/{b,old} | xargs)" = '600 700' ]; gabion snapshot rm /r@s"#,
+        // A directory that was renamed after the removal, and a newer attribute
+        r#"fill /x/a; rm x/a/top; mv x/a x/b; quiet trash restore -r /x/b; [ $(cat x/b/top) = top ]
+        gabion snapshot create /x@s; gabion xattr set /x/b/top user.note newer; quiet snapshot restore /x@s
+        fails /x/b/top gabion xattr get /x/b/top user.note; gabion snapshot rm /x@s
+        quiet trash restore /x/b/top; [ $(gabion xattr get /x/b/top user.note) = newer ]"#,
         // A replaced file changes places with the present one.
         r#"echo old > p; echo new | gabion upload -f - /p; quiet trash restore /p; [ $(cat p) = old ]
         quiet trash restore /p; [ $(cat p) = new ]"#,

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use gabion_protocol::access::hidden::MARKER_OPERATION;
+use gabion_protocol::access::s3::{BUCKET_PREFIX, CREATED, OBJECT_ACL};
 use gabion_protocol::messages::master::{Computed, MetadataRead, Response};
-use gabion_protocol::permissions::{Guard, OWNER_BITS, PastAccess, Permissions};
+use gabion_protocol::permissions::{ACCESS_ACL, Guard, OWNER_BITS, PastAccess, Permissions};
 use gabion_protocol::text::printable;
 
 use super::Options;
@@ -21,6 +22,20 @@ use crate::{
 
 /// The number of entries that are processed concurrently.
 pub(super) const AT_ONCE: usize = 64;
+
+/// The prefixes of the attributes with which a gateway or the CSI driver governs an existing entry. A restore leaves them as they are.
+const SETTINGS: [&str; 6] = [
+    BUCKET_PREFIX,
+    CREATED,
+    OBJECT_ACL,
+    "s3.access-key",
+    "recorded.",
+    "user.gabion.volume",
+];
+
+pub(super) fn is_setting(name: &str) -> bool {
+    SETTINGS.iter().any(|prefix| name.starts_with(prefix))
+}
 
 /// Where an entry of the earlier state is.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -412,7 +427,14 @@ impl<'a> Comparison<'a> {
             (Some(present), Origin::Stored(stored)) if !self.always_copies && special(found) == special(present) => {
                 // A file that was linked to another one since must be separated again.
                 let is_linked = present.entry.ino != found.entry.ino && links(present) > links(found);
-                !is_linked && holds_same(&self.client, (stored, path), "", (&found.entry, &present.entry)).await?
+                // A file with newer attributes is replaced, so that the trash keeps them.
+                let is_newer = |(name, value): &(String, Vec<u8>)| {
+                    !is_setting(name) && name != ACCESS_ACL && found.attribute(name) != Some(value.as_slice())
+                };
+                let has_newer = links(present) == 1 && present.attributes.extended.iter().any(is_newer);
+                !is_linked
+                    && !has_newer
+                    && holds_same(&self.client, (stored, path), "", (&found.entry, &present.entry)).await?
             }
             _ => false,
         };

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use gabion_protocol::messages::master::{MetadataRead, Query, Response, TrashCause};
+use gabion_protocol::messages::master::{HistoryPart, MetadataRead, Query, Response, TrashCause};
 use gabion_protocol::previous::removed_directories;
 
 use super::Removals;
@@ -178,6 +178,28 @@ impl Comparison<'_> {
     /// Returns the entries that have left the source since `at_ms`.
     pub(super) async fn removals_since(&self, at_ms: i64) -> Result<Vec<Removal>, Error> {
         let mut entries = self.client.trash_below(&[&self.source]).await?;
+        if self.client.is_upgraded() {
+            // The directory may have had other paths when it lost some of them.
+            let history = known(
+                self.client
+                    .history_page(&self.source, HistoryPart::Snapshots(None))
+                    .await,
+            )?;
+            for former in history.map(|(_, page)| page.former_names).unwrap_or_default() {
+                for mut entry in self.client.trash_below(&[&former.path]).await? {
+                    let is_earlier = entry
+                        .origin
+                        .as_ref()
+                        .is_some_and(|origin| origin.revision <= former.until);
+                    if is_earlier && entry.path != former.path && !self.source.holds(&entry.path) {
+                        entry.path = rebase(&entry.path, &former.path, &self.source)?;
+                        entries.push(entry);
+                    }
+                }
+            }
+            entries.sort_by_key(|entry| entry.id);
+            entries.dedup_by_key(|entry| entry.id);
+        }
         // An old version that was displaced from its archive has no path to return to.
         entries.retain(|entry| entry.removed_ms >= at_ms && split_version_position(entry.path.as_str()).is_none());
         Ok(Vec::from_iter(

@@ -2,24 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use gabion_protocol::access::s3::{BUCKET_PREFIX, CREATED, OBJECT_ACL};
 use gabion_protocol::permissions::{
     Guard, Intent, NewEntry, Permissions, SETGID, SETUID, WINDOWS_ACL, decide as permissions_for,
 };
 
-use super::comparison::{Comparison, Old, Origin, Pair, Replaces, above, links};
+use super::comparison::{Comparison, Old, Origin, Pair, Replaces, above, is_setting, links};
 use super::{Choice, Restore};
 use crate::{ChangeOptions, Entry, Error, ErrorCode, FsPath, Ino, Metadata, Right};
 
-/// The prefixes of the attributes with which a gateway or the CSI driver governs an existing entry. A restore leaves them as they are.
-const SETTINGS: [&str; 6] = [
-    BUCKET_PREFIX,
-    CREATED,
-    OBJECT_ACL,
-    "s3.access-key",
-    "recorded.",
-    "user.gabion.volume",
-];
 /// The rules that delete a bucket's objects. They come back only if the bucket had them to the end.
 const LIFECYCLE: &str = "s3-bucket.lifecycle";
 
@@ -240,6 +230,13 @@ impl<'a> Planner<'a> {
             );
         }
         let differs = (wanted.entry.mode, &wanted.attributes) != (old.found.entry.mode, &old.found.attributes);
+        // The masters link the original of a copy only if the edit sets no permissions, but the link has the present ones anyway.
+        let relinks = differs && pair.relinks() && present.is_none() && of.is_in_place() && !is_exposed;
+        let link = link.or(old
+            .last
+            .as_ref()
+            .filter(|_| relinks)
+            .map(|last| Link::Live(last.entry.ino)));
         self.push(Step {
             wanted: Some(Box::new(wanted)),
             origin: old.origin.clone(),
@@ -323,9 +320,10 @@ impl<'a> Planner<'a> {
         if !old.is_parent && !is_chosen && !is_foreign {
             let restored = self.wanted(path, pair, old, false)?;
             if matches!(old.origin, Origin::Stored(_)) {
-                let is_setting = |name: &str| SETTINGS.iter().any(|prefix| name.starts_with(prefix));
                 let extended = &mut wanted.attributes.extended;
-                extended.retain(|(name, _)| is_setting(name));
+                // Nothing would keep the newer attributes of a directory or a linked file, so they stay unless newer entries go too.
+                extended
+                    .retain(|(name, _)| is_setting(name) || !of.options.delete && restored.attribute(name).is_none());
                 extended.extend(
                     restored
                         .attributes
