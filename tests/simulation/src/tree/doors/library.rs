@@ -34,14 +34,23 @@ async fn attempt(client: &Client, call: &Call, image: &Image) -> Result<bool, Er
             return Ok(is_listing(image, &call.path, names.collect()));
         }
         Action::Upload(bytes) => content::upload(client, path, bytes, 2 * MIB).await?,
-        Action::Append(bytes) => drop(client.open_file(path).await?.append(bytes.clone()).await?),
+        Action::Append(bytes) => {
+            let file = client.open_file(path).await?;
+            file.append(bytes.clone()).await?;
+            close(file).await;
+        }
         Action::Overwrite(offsets, bytes) => {
             let file = client.open_file(path).await?;
             for &offset in offsets {
                 file.write_at(offset as u64, bytes.clone()).await?;
             }
+            close(file).await;
         }
-        Action::Truncate(length) => client.open_file(path).await?.truncate(*length as u64).await?,
+        Action::Truncate(length) => {
+            let file = client.open_file(path).await?;
+            file.truncate(*length as u64).await?;
+            close(file).await;
+        }
         Action::MakeDirectory => drop(
             client
                 .create_dir_with(path, DirOptions::default().mode(DIRECTORY_MODE))
@@ -82,4 +91,11 @@ async fn attempt(client: &Client, call: &Call, image: &Image) -> Result<bool, Er
         Action::Rewrite(_) | Action::Link(_) => unreachable!("the library does not offer {call}"),
     }
     Ok(true)
+}
+
+/// Ends the draft of a versioned file. Its changes are already stored, so a failure does not count as one of the call.
+async fn close(file: gabion_client::File) {
+    if let Err(error) = file.close().await {
+        tracing::info!(%error, "tree: a file was not closed");
+    }
 }

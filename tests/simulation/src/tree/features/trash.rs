@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use gabion_client::procedures::restore::{Choice, Options, Removals, Source};
+use gabion_client::versions::split_version_position;
 use gabion_client::{TrashEntry, TrashRef};
 
 use crate::known::{self, Breach};
@@ -135,9 +136,11 @@ async fn entries(tree: &Tree) -> Vec<TrashEntry> {
     must(async || tree.site.admin.trash_below(&[&top()]).await).await
 }
 
-/// Returns the path that `entry` had in the tree.
+/// Returns the path that `entry` had in the tree. A null version that another one has displaced is listed under its path in the archive.
 fn path_of(entry: &TrashEntry) -> &str {
-    &entry.path.as_str()[top().as_str().len()..]
+    let path = &entry.path.as_str()[top().as_str().len()..];
+    let old = path.strip_prefix("/.versions").and_then(split_version_position);
+    old.map_or(path, |(key, _)| key.trim_end_matches('/'))
 }
 
 fn is_removal(call: &Call) -> bool {
