@@ -233,3 +233,15 @@ fn undoing_an_operation_covers_all_of_its_processes_and_no_other_program() {
         gabion trash restore -r --force /d; [ "$(gabion cat /d/a /d/b | xargs)" = "new old" ]"#,
     );
 }
+
+#[test]
+fn a_truncated_file_comes_back_under_all_its_names() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    Mount::start(&cluster, &[]).run(
+        r#"echo old > a; ln a b; echo newer > b
+        for step in b:old a:newer b:old; do
+            gabion trash restore /${step%:*}; [ "$(gabion cat /a /b | xargs)" = "${step#*:} ${step#*:}" ]
+        done"#,
+    );
+}

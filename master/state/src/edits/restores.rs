@@ -9,6 +9,7 @@ use gabion_protocol::path::FsPath;
 use crate::access::inodes;
 use crate::features::policies;
 use crate::features::versions::successors;
+use crate::files::changes;
 use crate::history::lookup;
 use crate::namespace::snapshots::{self, ResolvedEntry};
 use crate::namespace::symlinks::FinalSymlink;
@@ -45,6 +46,11 @@ pub(super) fn install(
             discard(tx, &found, (&from, to))?;
             return names::answer(tx, to, heir);
         }
+        Some(taken) if replace && is_linked_content(tx, &found, taken.ino)? => {
+            changes::refill(tx, taken.ino, ino)?;
+            discard(tx, &found, (&from, to))?;
+            return names::answer(tx, to, taken.ino);
+        }
         Some(taken) if replace && !is_directory && !taken.directory => {
             names::discard(tx, taken.ino, to, AuditAction::Replace)?;
         }
@@ -58,6 +64,13 @@ pub(super) fn install(
     }
     trash::put_back(tx, &found, (&from, to), parent)?;
     names::answer(tx, to, ino)
+}
+
+/// Returns whether `found` is the former content of `file`, which must keep its inode because it has several names.
+fn is_linked_content(tx: &Tx<'_>, found: &Found, file: Ino) -> Result<bool, RowsError> {
+    let (present, former) = (tx.require(&InodeKey(file))?, tx.require(&InodeKey(found.ino))?);
+    let replicas = |inode: &Inode| inode.file().map(|content| content.replicas);
+    Ok(found.removal.is_content_of(file) && present.has_several_names() && replicas(&present) == replicas(&former))
 }
 
 /// Returns the file of which `found` is a copy, if that is unchanged and the sender could give it another name.

@@ -23,6 +23,7 @@ use crate::chunks;
 use crate::history::lookup;
 use crate::migrate::levels::Added;
 use crate::namespace::{arrival, names, permissions, totals, trash_rule};
+use crate::store::hooks::WHOLE_FILE;
 use crate::store::key::{self, Body, ChunkKey, Content, Extent, ExtentKey, InodeKey, Key as _, Phase};
 use crate::store::reply::{Outcome, Refusal};
 use crate::store::restored;
@@ -255,6 +256,25 @@ fn truncate(tx: &mut Tx<'_>, file: Ino, asked: u64, wall_ms: i64) -> Result<Outc
         content.extents = content.extents + cleared.added - cleared.removed;
     })?;
     Ok(Outcome::Truncated { length })
+}
+
+/// Gives `file` the content and the modification time of `source`, a copy of it in the trash. The trash gets its present content.
+pub(crate) fn refill(tx: &mut Tx<'_>, file: Ino, source: Ino) -> Result<(), ApplyError> {
+    write_leases::check(tx, file, None)?;
+    let (old, former) = (names::reachable(tx, file)?, tx.require(&InodeKey(source))?);
+    let new = former.file().ok_or(Refusal::FileGone { file: source })?;
+    trash_rule::before_write(tx, file, &[WHOLE_FILE])?;
+    let cleared = clear_at_most(tx, file, 0, old.length, VERSION_EXTENTS_MAX)?;
+    let (since, mut stored) = (tx.moment(), 0);
+    for (row, extent) in key::scan_prefix::<ExtentKey>(tx.rows(), &ExtentKey::prefix(source), usize::MAX)? {
+        chunks::add_reference(tx, extent.chunk)?;
+        stored += extent.length;
+        tx.put(&ExtentKey::at(file, row.offset), &Extent { since, ..extent });
+    }
+    update(tx, file, former.modified_ms, (stored, cleared.bytes), |content| {
+        (content.length, content.crc, content.extents) = (new.length, new.crc, new.extents);
+    })?;
+    Ok(names::set_mode_and_time(tx, file, None, Some(former.modified()))?)
 }
 
 /// Returns how far one command can cut a file that is to become `asked` bytes long: only a limited number of extents

@@ -106,21 +106,46 @@ fn last_place_mut(inode: &mut Inode) -> Option<&mut LastPlace> {
 pub(crate) fn keep(tx: &Tx<'_>, inode: &mut Inode) -> Result<(), RowsError> {
     let is_version = inode.is_old_version();
     if let Some(place) = last_place_mut(inode).filter(|place| place.closed.is_none()) {
-        place.closed = closed_from(tx.rows(), place.directory)?;
+        place.closed = closed_from(tx.rows(), place.directory, None)?;
         place.archived = is_version.then(|| (tx.client_clocks().wall_ms, author(tx)));
     }
     Ok(())
 }
 
+/// Gives `ino`, which a mirror has parked and then moved to the trash, the place that it had when the round began. `start` has the
+/// mirror's directory and that revision.
+pub(crate) fn unpark(
+    tx: &mut Tx<'_>,
+    ino: Ino,
+    (directory, name): (Ino, &str),
+    start: (Ino, Revision),
+) -> Result<(), RowsError> {
+    let mut inode = tx.require(&InodeKey(ino))?;
+    let original = last_place_mut(&mut inode).and_then(|place| place.original);
+    leave(tx, &mut inode, (directory, name));
+    if let Some(place) = last_place_mut(&mut inode) {
+        (place.original, place.closed) = (original, closed_from(tx.base(), directory, Some(start))?);
+    }
+    tx.put(&InodeKey(ino), &inode);
+    Ok(())
+}
+
 /// Returns the closed ones among `directory` and those above it. Of neighbours with equal permissions, only the lowest is returned.
-fn closed_from(rows: &dyn Rows, mut directory: Ino) -> Result<Option<Vec<(Ino, Guard)>>, RowsError> {
+/// With `past`, the directories up to that one are read as of that revision.
+fn closed_from(
+    rows: &dyn Rows,
+    mut directory: Ino,
+    mut past: Option<(Ino, Revision)>,
+) -> Result<Option<Vec<(Ino, Guard)>>, RowsError> {
     let mut closed = Vec::new();
     for _ in 0..=DEPTH_MAX {
-        let Some(inode) = key::get(rows, &InodeKey(directory))? else {
+        let at = past.map(|(_, at)| at);
+        past.take_if(|(top, _)| *top == directory);
+        let Some(inode) = read::get(rows, &InodeKey(directory), at)? else {
             break;
         };
         if is_closed(inode.mode) {
-            closed.push((directory, guard(rows, directory, &inode, None)?));
+            closed.push((directory, guard(rows, directory, &inode, at)?));
         }
         if directory == Ino::ROOT {
             closed.dedup_by(|upper, lower| upper.1 == lower.1);

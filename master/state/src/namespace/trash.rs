@@ -20,6 +20,7 @@ pub(crate) use super::trash_rows::{path_key, terms, total};
 use super::trashed_trees::{self, Found};
 use super::{audit, entries, names, trash_guards, trash_rule, unlinked};
 use crate::access::paths::{self, Need};
+use crate::history::lookup;
 use crate::migrate::levels::{Added, predates};
 use crate::migrate::restore_cursors::Cursor;
 use crate::store::assertions::deduct;
@@ -30,6 +31,9 @@ use crate::store::key::{
 use crate::store::reply::{Outcome, Refusal, VersionRefusal};
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::{ApplyError, Tx, at_most, if_allowed};
+
+/// The most names of a file, and the most entries for each, that a search for its former contents examines **[format]**.
+const LINKS_EXAMINED_MAX: usize = 32;
 
 /// Sets how long removals can be undone, unless that is set already.
 pub(crate) fn begin(tx: &mut Tx<'_>, keep_ms: u64) -> Result<Outcome, RowsError> {
@@ -118,8 +122,48 @@ fn newest_of(rows: &dyn Rows, path: &FsPath) -> Result<Option<Ino>, RowsError> {
     Ok(newest.first().map(|(_, removed)| removed.ino))
 }
 
+/// Returns the former contents of the file at `path` that are listed under its other hard links, the oldest first. A write does not
+/// say which name its program has used.
+pub(crate) fn under_other_names(rows: &dyn Rows, path: &FsPath) -> Result<Vec<(Ino, TrashRecord)>, RowsError> {
+    let found = if_allowed(names::find(rows, path))?.filter(|_| paths::allows(rows, Need::READ, path));
+    let Some(file) = found.map(|found| found.ino) else {
+        return Ok(Vec::new());
+    };
+    let (inode, now) = (key::require(rows, &InodeKey(file))?, lookup::now(rows)?);
+    let mut contents = Vec::new();
+    for name in inode
+        .names()
+        .filter(|_| inode.has_several_names())
+        .take(LINKS_EXAMINED_MAX)
+    {
+        let other = lookup::parsed_path_of(rows, name.ino)?.and_then(|above| above.join(&name.name).ok());
+        let Some(other) = other.filter(|other| other != path && paths::allows(rows, Need::READ, other)) else {
+            continue;
+        };
+        for (_, row) in key::scan_prefix::<TrashPathKey>(rows, &TrashPathKey::prefix(other), LINKS_EXAMINED_MAX)? {
+            let kept = key::require(rows, &TrashKey(row.ino))?;
+            if kept.deadline > now && kept.is_content_of(file) {
+                contents.push((row.ino, kept));
+            }
+        }
+    }
+    contents.sort_by_key(|(_, kept)| kept.removed);
+    Ok(contents)
+}
+
 /// Returns a removal that can still be undone. Refuses the command if there is none that the key may read.
 pub(crate) fn find(rows: &dyn Rows, what: &TrashRef) -> Result<(Ino, TrashRecord), ApplyError> {
+    if let TrashRef::Path(path) = what
+        && let Some((ino, kept)) = under_other_names(rows, path)?.pop()
+    {
+        let own = newest_of(rows, path)?
+            .map(|own| key::require(rows, &TrashKey(own)))
+            .transpose()?;
+        if own.is_none_or(|own| own.removed < kept.removed) {
+            let path = path.clone();
+            return Ok((ino, TrashRecord { path, ..kept }));
+        }
+    }
     let ino = match what {
         TrashRef::Ino(ino) => Some(*ino),
         TrashRef::Within { path, at_ms } => {

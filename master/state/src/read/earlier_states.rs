@@ -269,6 +269,14 @@ impl Search<'_> {
                 }
             }
         }
+        for (ino, removal) in crate::namespace::trash::under_other_names(rows, self.path)?
+            .into_iter()
+            .rev()
+        {
+            if !self.is_full() {
+                self.add_trashed(Store::Trash(ino), ino, self.path.clone(), removal)?;
+            }
+        }
         Ok(HistoryPart::Trash(None))
     }
 

@@ -94,6 +94,10 @@ impl<'a> Invocation<'a> {
 
     /// Returns a number that is equal for the commands of one program.
     pub(crate) fn operation(&self) -> u64 {
+        // The requests of a gateway's user are spread over many clients, and perhaps over several gateways.
+        if let (Some(user), None) = (self.sender().and_then(|sender| sender.user.as_ref()), self.actor()) {
+            return u64::from(gabion_protocol::checksum::crc(user.as_bytes())) << 32 | u64::from(u32::MAX);
+        }
         let client = self.client.map_or(0, |client| client.session.client());
         u64::from(client) << 32 | u64::from(self.actor().map_or(0, |actor| actor.process))
     }

@@ -319,7 +319,10 @@ impl Tree {
             directory,
             cause,
         };
-        trash_rule::admit(tx, departed, (ino, inode), self.wall_ms)?;
+        if let Some(kept) = trash_rule::admit(tx, departed, (ino, inode), self.wall_ms)? {
+            let place = (directory, former.name().unwrap_or_default());
+            history::trail::unpark(tx, kept, place, (self.root, self.start.revision))?;
+        }
         Ok(())
     }
 

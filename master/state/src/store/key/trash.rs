@@ -1,7 +1,7 @@
 //! Unlinked inodes: those that can be restored, those that clients may still read, and how far one is reclaimed.
 
 use gabion_protocol::ids::{Ino, StateTime};
-use gabion_protocol::messages::master::{TrashLoss, TrashOrigin};
+use gabion_protocol::messages::master::{TrashCause, TrashLoss, TrashOrigin};
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
 
@@ -21,6 +21,16 @@ pub struct TrashRecord {
     /// How it came to the trash, from feature level 6 on.
     #[serde(skip)]
     pub origin: Option<TrashOrigin>,
+}
+
+impl TrashRecord {
+    /// Returns whether this is a copy of what `file` held before it was truncated or overwritten.
+    pub(crate) fn is_content_of(&self, file: Ino) -> bool {
+        self.origin.as_ref().is_some_and(|origin| {
+            matches!(origin.cause, TrashCause::Truncated | TrashCause::Overwritten)
+                && origin.original.is_some_and(|original| original.ino == file)
+        })
+    }
 }
 
 impl Value for TrashRecord {

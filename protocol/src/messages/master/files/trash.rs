@@ -122,7 +122,7 @@ pub struct TrashOrigin {
     pub user: Option<String>,
     /// The local user id that a mount has reported.
     pub uid: Option<u32>,
-    /// Identifies the client that made the change, and in a mount also the process. All entries of one `rm -r` have the same number.
+    /// Identifies the client that made the change, and in a mount also the program. For a gateway, it identifies the user. All entries of one `rm -r` have the same number.
     pub operation: u64,
     /// The file of which the entry is a copy, if that file lived on: it had other hard links, was open or was truncated.
     pub original: Option<FileVersion>,
