@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 
 use super::scope::SnapshotScope;
-use super::{inode_of, pins, settings, tracking, trail};
+use super::{pins, settings, tracking, trail};
 use crate::chunks;
 use crate::store::invocation::Purpose;
 use crate::store::key::{
@@ -70,14 +70,8 @@ pub(crate) fn preserve(tx: &mut Tx<'_>) -> Result<(), RowsError> {
     }
     if tx.is_upgraded() {
         settings::preserve(tx)?;
-        let deleted = tx
-            .changes()
-            .iter()
-            .filter(|(row, new)| new.is_none() && Kind::of(row) == Some(Kind::Inode));
-        let deleted = Vec::from_iter(deleted.filter_map(|(row, _)| inode_of(row)));
-        if !deleted.is_empty() {
-            trail::remember_deleted(tx, deleted)?;
-        }
+        trail::remember_deleted(tx)?;
+        trail::remember_holders(tx)?;
     }
     // A snapshot that this command creates sees the values after the command, not those before.
     let newest = pins::summary(tx.base())?.map(|summary| summary.newest);

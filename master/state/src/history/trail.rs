@@ -10,8 +10,8 @@ use gabion_protocol::permissions::{ACCESS_ACL, Guard};
 use super::scope::SnapshotScope;
 use super::{lookup, read};
 use crate::store::key::{
-    self, AttributesKey, Body, HistoryKey, Inode, InodeKey, Key as _, LastPlace, LastState, LastStateKey, OldValue,
-    Revision, TrashPathKey, Value as _,
+    self, AttributesKey, Body, Dentry, DentryKey, HistoryKey, Inode, InodeKey, Key, Kind, LastHolder, LastHolderKey,
+    LastPlace, LastState, LastStateKey, OldValue, Revision, TrashPathKey, Value as _,
 };
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::Tx;
@@ -158,10 +158,11 @@ fn closed_from(
 }
 
 /// Records that `inode` is being renamed from `path`. A temporary name is not worth its space, unless earlier states have it too.
-pub(crate) fn rename(tx: &Tx<'_>, inode: &mut Inode, path: &FsPath) -> Result<(), RowsError> {
+pub(crate) fn rename(tx: &Tx<'_>, inode: &mut Inode, (path, to): (&FsPath, &FsPath)) -> Result<(), RowsError> {
     let is_young = inode.placed.is_some_and(|placed| tx.now() < placed.plus(TEMPORARY_MS));
-    let is_temporary =
-        is_young && !inode.is_directory() && inode.stored_version().is_none() && !has_former_names(inode);
+    let has_past = inode.is_directory() || inode.stored_version().is_some() || !inode.former_names().is_empty();
+    // An editor moves `f` to `f~` before it saves.
+    let is_temporary = is_young && !has_past && !to.as_str().starts_with(path.as_str());
     if !tx.is_upgraded() || is_temporary && !key::any(tx.rows(), &TrashPathKey::prefix(path.clone()))? {
         return Ok(());
     }
@@ -175,24 +176,77 @@ pub(crate) fn rename(tx: &Tx<'_>, inode: &mut Inode, path: &FsPath) -> Result<()
     Ok(())
 }
 
-fn has_former_names(inode: &Inode) -> bool {
-    !inode.former_names().is_empty()
+/// Returns the keys of one kind that the command deletes.
+fn deleted_keys<K: Key>(tx: &Tx<'_>) -> Vec<K> {
+    let deleted = tx
+        .changes()
+        .iter()
+        .filter(|(row, new)| new.is_none() && Kind::of(row) == Some(K::KIND));
+    deleted.filter_map(|(row, _)| K::decode(row)).collect()
 }
 
-/// Stores the last states of those `deleted` inodes that a snapshot has. They are pruned like any old value.
-pub(super) fn remember_deleted(tx: &mut Tx<'_>, deleted: Vec<Ino>) -> Result<(), RowsError> {
+/// Stores `value` in history, for as long as an existing snapshot has the inode with which `key` begins.
+fn remember<K: Key>(tx: &mut Tx<'_>, key: &K, value: &K::Value) {
+    let (key, until, since, value) = (key.encode(), tx.moment(), Revision(0), value.encode());
+    tx.put(&HistoryKey { key, until }, &OldValue { since, value });
+}
+
+/// Returns the first value that history has for `key`.
+fn first_in_history(rows: &dyn Rows, key: &impl Key) -> Result<Option<(HistoryKey, OldValue)>, RowsError> {
+    Ok(key::scan_prefix::<HistoryKey>(rows, &HistoryKey::prefix(key.encode()), 1)?.pop())
+}
+
+/// Returns what [`remember_deleted`] or [`remember_holders`] has stored under `key`.
+pub(crate) fn remembered<K: Key>(rows: &dyn Rows, key: &K) -> Result<Option<K::Value>, RowsError> {
+    let decode =
+        |(row, old): (HistoryKey, OldValue)| K::Value::decode(&old.value).map_err(|why| key::corrupt(&row.key, why));
+    first_in_history(rows, key)?.map(decode).transpose()
+}
+
+/// Stores the last states of the inodes that the command deletes, if a snapshot has them.
+pub(super) fn remember_deleted(tx: &mut Tx<'_>) -> Result<(), RowsError> {
+    let deleted = deleted_keys::<InodeKey>(tx);
+    if deleted.is_empty() {
+        return Ok(());
+    }
     let (mut scope, mut states) = (SnapshotScope::during_command(tx.base(), tx.rows())?, Vec::new());
-    let (since, until) = (Revision(0), tx.moment());
-    for ino in deleted {
+    for InodeKey(ino) in deleted {
         if let Some(inode) = key::get(tx.base(), &InodeKey(ino))?.filter(|inode| !matches!(inode.body, Body::Upload(_)))
-            && scope.newest(ino, since..until)?.is_some()
+            && scope.newest(ino, Revision(0)..tx.moment())?.is_some()
         {
             states.push((ino, state_of(tx.base(), ino, &inode)?));
         }
     }
     for (ino, state) in states {
-        let (key, value) = (LastStateKey(ino).encode(), state.encode());
-        tx.put(&HistoryKey { key, until }, &OldValue { since, value });
+        remember(tx, &LastStateKey(ino), &state);
+    }
+    Ok(())
+}
+
+/// Stores the files whose names the command frees, if a snapshot has an earlier file there.
+pub(super) fn remember_holders(tx: &mut Tx<'_>) -> Result<(), RowsError> {
+    for entry in deleted_keys::<DentryKey>(tx) {
+        let Some((earlier, _)) = first_in_history(tx.base(), &entry)? else {
+            continue;
+        };
+        let Some(Dentry { ino, .. }) = key::get(tx.base(), &entry)?.filter(|dentry| !dentry.directory) else {
+            continue;
+        };
+        // The earlier file may only be waiting to be pruned.
+        if !SnapshotScope::during_command(tx.base(), tx.rows())?.sees(&earlier.key, Revision(0)..tx.moment())? {
+            continue;
+        }
+        let removed = match tx.get(&InodeKey(ino))? {
+            Some(inode) if inode.has_name() && !inode.is_old_version() => None,
+            Some(inode) => Some(state_of(tx.rows(), ino, &inode)?),
+            None => Some(state_of(tx.base(), ino, &key::require(tx.base(), &InodeKey(ino))?)?),
+        };
+        let DentryKey { parent, name } = entry;
+        let row = LastHolderKey { parent, name };
+        if let Some((previous, _)) = first_in_history(tx.rows(), &row)? {
+            tx.delete(&previous);
+        }
+        remember(tx, &row, &LastHolder { ino, removed });
     }
     Ok(())
 }
@@ -203,12 +257,4 @@ pub(crate) fn state_of(rows: &dyn Rows, ino: Ino, inode: &Inode) -> Result<LastS
         guard: guard(rows, ino, inode, None)?,
         place: inode.place().map(|(directory, name)| (directory, name.to_owned())),
     })
-}
-
-/// Returns what [`remember_deleted`] has stored.
-pub(crate) fn deleted(rows: &dyn Rows, ino: Ino) -> Result<Option<LastState>, RowsError> {
-    let found = key::scan_prefix::<HistoryKey>(rows, &HistoryKey::prefix(LastStateKey(ino).encode()), 1)?.pop();
-    let decode =
-        |(row, old): (HistoryKey, OldValue)| LastState::decode(&old.value).map_err(|why| key::corrupt(&row.key, why));
-    found.map(decode).transpose()
 }

@@ -140,7 +140,7 @@ pub(crate) fn rename(tx: &mut Tx<'_>, from: &FsPath, to: &FsPath, replace: bool)
         make_way(tx, source, target, to, replace)?;
     }
     let (mut inode, weight) = entries::detach(tx, from, source.ino)?;
-    trail::rename(tx, &mut inode, from)?;
+    trail::rename(tx, &mut inode, (from, to))?;
     tx.hooks()
         .unnamed(tx, from, source.ino, &mut inode, Departure::Moved(Some(to)))?;
     if !weight.fits(to) {

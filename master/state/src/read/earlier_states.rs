@@ -277,7 +277,33 @@ impl Search<'_> {
                 self.add_trashed(Store::Trash(ino), ino, self.path.clone(), removal)?;
             }
         }
+        self.backups()?;
         Ok(HistoryPart::Trash(None))
+    }
+
+    /// Adds the files that an editor has moved from the path to a longer name, such as `f~`, and removed from there.
+    fn backups(&mut self) -> Result<(), RowsError> {
+        let (rows, now) = (self.rows, lookup::now(self.rows)?);
+        let prefix = [TrashPathKey::ALL, self.path.as_str().as_bytes()].concat();
+        // The entries of the path itself, and those below it, lie between these ranges.
+        let bound = |next: u8| [&prefix[..], &[next]].concat();
+        for (from, to) in [(bound(1), bound(b'/')), (bound(b'/' + 1), bound(u8::MAX))] {
+            for (row, removed) in key::scan::<TrashPathKey>(rows, &from, &to, EXAMINED_MAX)? {
+                let inode = key::require(rows, &InodeKey(removed.ino))?;
+                if inode
+                    .former_names()
+                    .last()
+                    .is_some_and(|former| former.path == *self.path)
+                    && !inode.is_directory()
+                    && !self.is_full()
+                    && paths::allows(rows, Need::READ, &row.path)
+                    && let Some(removal) = key::get(rows, &TrashKey(removed.ino))?.filter(|kept| kept.deadline > now)
+                {
+                    self.add_trashed(Store::Trash(removed.ino), removed.ino, row.path, removal)?;
+                }
+            }
+        }
+        Ok(())
     }
 
     fn trash(&mut self, mut after: Option<(FsPath, u64)>) -> Result<HistoryPart, RowsError> {

@@ -1,10 +1,12 @@
 //! Collects the permissions that decide who may read an earlier state. [`PastAccess::allows`] makes the decision.
 
+use std::collections::BTreeSet;
+
 use gabion_protocol::access::Reach;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{DEPTH_MAX, SNAPSHOT_DIRECTORY};
 use gabion_protocol::messages::encode;
-use gabion_protocol::messages::master::VERSIONS_DIRECTORY;
+use gabion_protocol::messages::master::{VERSION_SEPARATOR, VERSIONS_DIRECTORY, split_version_position};
 use gabion_protocol::path::FsPath;
 use gabion_protocol::permissions::{Guard, PastAccess, WINDOWS_ACL};
 
@@ -13,9 +15,15 @@ use crate::access::{inodes, paths};
 use crate::history::{self, lookup, trail};
 use crate::namespace::snapshot_search::Trace;
 use crate::namespace::symlinks::{self, FinalSymlink};
-use crate::store::key::{self, AttributesKey, DentryKey, Inode, InodeKey, LastState, Parent, Revision};
+use crate::store::key::{
+    self, AttributesKey, DentryKey, Inode, InodeKey, Key as _, LastHolder, LastHolderKey, LastState, LastStateKey,
+    Parent, Revision, TrashKey, TrashPathKey,
+};
 use crate::store::reply::Refusal;
 use crate::store::rows::{Rows, RowsError};
+
+/// The most delete markers that are passed in the search for the last file at a path.
+const MARKERS_MAX: usize = 16;
 
 /// Directories that are not open to everybody.
 type Closed = Vec<(Ino, Guard)>;
@@ -124,7 +132,6 @@ impl Sides {
     /// Completes the directories that were above `place` with the present side, which is that of the inode `subject`.
     fn new(rows: &dyn Rows, place: &Place, then: Option<Closed>, subject: Ino) -> Result<Self, RowsError> {
         let own = trail::guard(rows, place.ino, &place.inode, place.at)?;
-        let unknown = |owner: &str| vec![(Parent::NOWHERE, Guard::only(owner))];
         let mut visible = Vec::new();
         for (ino, guard) in then.unwrap_or_else(|| unknown(&own.owner)) {
             // The directories above a grant let everybody pass.
@@ -132,47 +139,94 @@ impl Sides {
                 visible.push((ino, guard));
             }
         }
-        let present = key::get(rows, &InodeKey(subject))?;
-        let present = match present {
+        let (entries, then, now) = (Vec::new(), visible, Vec::new());
+        let mut sides = Self {
+            own,
+            entries,
+            then,
+            now,
+        };
+        let present = match key::get(rows, &InodeKey(subject))? {
             Some(mut inode) if inode.has_several_names() => {
-                inode.prefer_name(place.inode.parent.ino, &place.inode.parent.name);
-                let has_name =
-                    (inode.parent.ino, &inode.parent.name) == (place.inode.parent.ino, &place.inode.parent.name);
-                if has_name {
-                    Some(inode)
-                } else {
-                    lookup::inode_by_number(rows, subject)?
+                let Parent {
+                    ino: directory, name, ..
+                } = &place.inode.parent;
+                inode.prefer_name(*directory, name);
+                match (inode.parent.ino, &inode.parent.name) == (*directory, name) {
+                    true => Some(inode),
+                    false => lookup::inode_by_number(rows, subject)?,
                 }
             }
             plain => plain,
         };
-        let state = match &present {
-            Some(inode) => Some(trail::state_of(rows, subject, inode)?),
-            None => trail::deleted(rows, subject)?,
-        };
-        let (mut entries, mut now) = (Vec::new(), unknown(&own.owner));
-        if let Some(LastState { guard, place }) = state {
-            let mut above = match &place {
-                _ if subject == Ino::ROOT => Some(Vec::new()),
-                Some(place) => directories_above(rows, place.clone())?,
-                None => None,
-            };
-            if let Some(version) = present.filter(|inode| above.is_none() && inode.is_old_version()) {
-                above = directories_above_version(rows, &version)?;
-            }
-            // A key learns nothing about a place that it cannot see.
-            if above.is_some() || rows.rights().is_none() {
-                now = above.unwrap_or_else(|| unknown(&guard.owner));
-                entries.push(guard);
-                entries.extend(successor(rows, subject, place)?);
+        let is_live = present
+            .as_ref()
+            .is_some_and(|inode| inode.has_name() && !inode.is_old_version());
+        let last_place = sides.add_present(rows, (subject, present), (None, place.inode.is_directory()))?;
+        if !is_live && !place.inode.is_directory() {
+            for LastHolder { ino, removed } in successors(rows, place, last_place)? {
+                if ino != subject {
+                    sides.add_present(rows, (ino, lookup::inode_by_number(rows, ino)?), (removed, false))?;
+                }
             }
         }
-        Ok(Self {
-            own,
-            entries,
-            then: visible,
-            now,
-        })
+        Ok(sides)
+    }
+
+    /// Adds the permissions and the directories that `ino` has now, or had last. `fallback` applies if it is gone and no snapshot
+    /// has it. Returns its directory and its name.
+    fn add_present(
+        &mut self,
+        rows: &dyn Rows,
+        (ino, inode): (Ino, Option<Inode>),
+        (fallback, is_directory): (Option<LastState>, bool),
+    ) -> Result<Option<(Ino, String)>, RowsError> {
+        let state = match &inode {
+            Some(inode) => Some(trail::state_of(rows, ino, inode)?),
+            None => trail::remembered(rows, &LastStateKey(ino))?.or(fallback),
+        };
+        let Some(LastState { guard, place }) = state else {
+            self.now.extend(unknown(&self.own.owner));
+            return Ok(None);
+        };
+        let mut above = (ino == Ino::ROOT).then(Vec::new);
+        if let Some(place) = place.clone().filter(|_| ino != Ino::ROOT)
+            && let Some((directories, path)) = directories_above(rows, place)?
+        {
+            above = Some(directories);
+            if inode.is_none() || lookup::path_of(rows, ino)?.as_ref() != Some(&path) {
+                self.add_namesakes(rows, &path, is_directory)?;
+            }
+        }
+        if let Some(version) = inode.filter(|inode| above.is_none() && inode.is_old_version()) {
+            above = directories_above_version(rows, &version)?;
+        }
+        // A key learns nothing about a place that it cannot see.
+        if above.is_none() && rows.rights().is_some() {
+            self.now.extend(unknown(&self.own.owner));
+        } else {
+            self.now.extend(above.unwrap_or_else(|| unknown(&guard.owner)));
+            self.entries.push(guard);
+        }
+        Ok(place)
+    }
+
+    /// Adds the live entries on the last `path` of a removed inode. A copy may have taken the place of a whole tree.
+    fn add_namesakes(&mut self, rows: &dyn Rows, path: &str, is_directory: bool) -> Result<(), RowsError> {
+        let trace = Trace::new(rows, path.split('/').skip(1).collect())?;
+        for (depth, ino) in trace.inodes.into_iter().enumerate() {
+            let (inode, is_last) = (key::require(rows, &InodeKey(ino))?, depth == trace.names.len());
+            if is_last && inode.is_directory() == is_directory {
+                self.entries.push(trail::guard(rows, ino, &inode, None)?);
+            } else if !is_last
+                && inode.is_directory()
+                && trail::is_closed(inode.mode)
+                && inodes::reach(rows, ino)? == Reach::Inside
+            {
+                self.now.push((ino, trail::guard(rows, ino, &inode, None)?));
+            }
+        }
+        Ok(())
     }
 
     /// Adds the live `directory` and those above it, through which a reader reaches its snapshots.
@@ -220,23 +274,69 @@ impl Sides {
     }
 }
 
-/// Returns the permissions of the file that has taken the last `place` of the inode `ino`. Editors save a file in that way, and its
-/// user expects a `chmod` to apply to the earlier states too.
-fn successor(rows: &dyn Rows, ino: Ino, place: Option<(Ino, String)>) -> Result<Option<Guard>, RowsError> {
-    let dentry = place.map(|(parent, name)| key::get(rows, &DentryKey { parent, name }));
-    let Some(other) = dentry
-        .transpose()?
-        .flatten()
-        .filter(|other| other.ino != ino && !other.directory)
-    else {
-        return Ok(None);
-    };
-    trail::guard(rows, other.ino, &key::require(rows, &InodeKey(other.ino))?, None).map(Some)
+/// Returns what stands for directories whose permissions are unknown.
+fn unknown(owner: &str) -> Closed {
+    vec![(Parent::NOWHERE, Guard::only(owner))]
 }
 
-/// Returns the closed directories above a name. Removed ones count with their last permissions and places. Returns `None` if one of
-/// them is unknown, or if the name is outside the key's grants.
-fn directories_above(rows: &dyn Rows, (mut directory, name): (Ino, String)) -> Result<Option<Closed>, RowsError> {
+/// Returns the files that have taken a name of `place` last. `last_place` is where its inode was when it was deleted.
+///
+/// Editors save a file as a new inode, and some rename the old one first. Users still expect a `chmod` to protect the earlier states.
+fn successors(rows: &dyn Rows, place: &Place, last_place: Option<(Ino, String)>) -> Result<Vec<LastHolder>, RowsError> {
+    let (inode, mut names, mut found) = (&place.inode, BTreeSet::from_iter(last_place), Vec::new());
+    let mut paths = Vec::new();
+    if place.at.is_some() {
+        names.insert((inode.parent.ino, inode.parent.name.clone()));
+    } else {
+        paths.extend(key::get(rows, &TrashKey(place.ino))?.map(|removal| removal.path));
+        paths.extend(inode.former_names().last().map(|former| former.path.clone()));
+    }
+    for (above, name) in paths.iter().filter_map(FsPath::parent_and_name) {
+        names.extend(lookup::descend(rows, Ino::ROOT, above.names(), None)?.map(|parent| (parent, name.to_owned())));
+    }
+    let existing = |ino| LastHolder { ino, removed: None };
+    for (parent, name) in names {
+        match key::get(rows, &DentryKey::new(parent, &name))? {
+            Some(dentry) => found.extend((!dentry.directory).then(|| existing(dentry.ino))),
+            None => found.extend(trail::remembered(rows, &LastHolderKey { parent, name })?),
+        }
+    }
+    if !found.is_empty() || place.at.is_some() {
+        return Ok(found);
+    }
+    // The name is free, so its last file is the newest one in the trash or among the versions.
+    let mut later = Vec::new();
+    if let Some((key, _)) = split_version_position(&inode.parent.name).filter(|_| inode.is_old_version()) {
+        let prefix = DentryKey::new(inode.parent.ino, &format!("{key}{VERSION_SEPARATOR}")).encode();
+        let versions = key::scan_prefix::<DentryKey>(rows, &prefix, MARKERS_MAX + 1)?;
+        later.extend(versions.into_iter().map(|(_, dentry)| dentry.ino));
+    }
+    for path in paths {
+        let newest = key::scan_prefix::<TrashPathKey>(rows, &TrashPathKey::prefix(path), 1)?;
+        later.extend(
+            newest
+                .into_iter()
+                .map(|(_, removed)| removed.ino)
+                .filter(|ino| *ino != place.ino),
+        );
+    }
+    for ino in later {
+        let inode = key::require(rows, &InodeKey(ino))?;
+        if !inode.is_directory() && inode.stored_version().is_none_or(|version| !version.is_marker) {
+            return Ok(vec![existing(
+                inode.last_place().and_then(|last| last.original).unwrap_or(ino),
+            )]);
+        }
+    }
+    Ok(found)
+}
+
+/// Returns the closed directories above a name. Removed ones count with their last permissions and places. Also returns the path of
+/// the name. Returns `None` if one of them is unknown, or if the name is outside the key's grants.
+fn directories_above(
+    rows: &dyn Rows,
+    (mut directory, name): (Ino, String),
+) -> Result<Option<(Closed, String)>, RowsError> {
     // Each directory comes with the name in it that leads down.
     let (mut chain, mut below) = (Vec::new(), name);
     loop {
@@ -246,9 +346,10 @@ fn directories_above(rows: &dyn Rows, (mut directory, name): (Ino, String)) -> R
                 let place = inode.place().map(|(above, name)| (above, name.to_owned()));
                 (guard.transpose()?, place)
             }
-            None => trail::deleted(rows, directory)?.map_or((None, None), |LastState { guard, place }| {
-                (trail::is_closed(guard.mode).then_some(guard), place)
-            }),
+            None => trail::remembered(rows, &LastStateKey(directory))?
+                .map_or((None, None), |LastState { guard, place }| {
+                    (trail::is_closed(guard.mode).then_some(guard), place)
+                }),
         };
         chain.push((directory, guard, below));
         match place {
@@ -264,7 +365,7 @@ fn directories_above(rows: &dyn Rows, (mut directory, name): (Ino, String)) -> R
         }
         path.extend(["/", &below]);
     }
-    Ok((paths::reach(rows, &path) == Reach::Inside).then_some(found))
+    Ok((paths::reach(rows, &path) == Reach::Inside).then_some((found, path)))
 }
 
 /// Returns the closed directories above an old version whose own directory is gone. Its directories in the archive have the last

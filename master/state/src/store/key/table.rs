@@ -610,6 +610,14 @@ table! {
         /// The name of the snapshot.
         name: String,
     } => Author,
+
+    /// The last files that have had a name which a snapshot has. These keys occur only inside those of [`Kind::History`].
+    LastHolder = 122: LastHolderKey {
+        /// The directory.
+        parent: Ino,
+        /// The name.
+        name: String,
+    } => LastHolder,
 }
 
 /// Returns why a row does not decode as one with the key type `K`.

@@ -37,3 +37,12 @@ pub struct LastState {
     /// Its directory and its name there, if they are known.
     pub place: Option<(Ino, String)>,
 }
+
+/// The last file that has left a name, at which a snapshot has an earlier file.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastHolder {
+    /// The file.
+    pub ino: Ino,
+    /// Its state when it was removed from there; `None` if it has lived on under another name.
+    pub removed: Option<LastState>,
+}

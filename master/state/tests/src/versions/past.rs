@@ -27,7 +27,8 @@ fn allows(found: &Metadata, user: &str) -> bool {
 impl World {
     fn unversioned() -> Self {
         let mut world = Self::new();
-        world.machine.apply(&Command::SetLevel { level: 6 }).0.unwrap();
+        world.reach(6);
+        world.set_access("/v", 0o755, "root");
         world
     }
 
@@ -194,9 +195,91 @@ fn exactly_those_read_the_past_who_could_then_and_can_now() {
 }
 
 #[test]
+fn the_past_of_a_saved_file_stays_closed_whatever_becomes_of_the_new_inode() {
+    for (keeps_backup, is_moved, is_versioned) in (0..8).map(|bits| (bits & 1 != 0, bits & 2 != 0, bits & 4 != 0)) {
+        let (mut world, about) = (World::unversioned(), (keeps_backup, is_moved, is_versioned));
+        if is_versioned {
+            world.change("/v", VersionChange::Enable).unwrap();
+        }
+        world.run(mkdir("/v/private")).unwrap();
+        world.set_access("/v/private", 0o700, "ann");
+        world.put("/v/f", b"1").unwrap();
+        world.set_access("/v/f", 0o644, "ann");
+        world.take_snapshot("/v", "s");
+        for content in [b"2", b"3"] {
+            if keeps_backup {
+                world.run(rename("/v/f", "/v/f~", true)).unwrap();
+            }
+            world.put("/v/f", content).unwrap();
+            world.set_access("/v/f", 0o644, "ann");
+        }
+        assert_eq!(world.readers("/v/.snapshot/s/f"), USERS, "{about:?}");
+        if is_moved {
+            world.run(rename("/v/f", "/v/private/f", false)).unwrap();
+        } else {
+            world.set_access("/v/f", 0o600, "ann");
+            world.act("/v/f", EditAction::MoveToTrash).unwrap();
+        }
+        // The trash does not know where a file has gone that was never in it.
+        if !keeps_backup && (is_versioned || !is_moved) {
+            let states = world.earlier("root", "/v/f").0;
+            assert!(
+                states.len() > 2 && states.iter().all(|state| !allows(&state.metadata, "bob")),
+                "{about:?}"
+            );
+        }
+        for _ in 0..3 {
+            assert_eq!(world.readers("/v/.snapshot/s/f"), ["ann"], "{about:?}");
+            world.wait(2 * DAY_MS);
+        }
+        world.machine.check();
+    }
+}
+
+#[test]
+fn a_tree_that_has_taken_a_path_closes_the_past_of_the_former_one() {
+    let mut world = World::unversioned();
+    let fill = |world: &mut World| {
+        world.run(mkdir("/v/d")).unwrap();
+        world.put("/v/d/f", b"x").unwrap();
+        for at in ["/v/d", "/v/d/f"] {
+            world.set_access(at, 0o755, "ann");
+        }
+    };
+    fill(&mut world);
+    world.take_snapshot("/v", "s");
+    world.run(remove("/v/d", true)).unwrap();
+    fill(&mut world);
+    for at in ["/v/d", "/v/d/f"] {
+        assert_eq!(world.readers("/v/.snapshot/s/d/f"), USERS);
+        world.set_access(at, 0o700, "ann");
+        assert_eq!(world.readers("/v/.snapshot/s/d/f"), ["ann"], "{at}");
+        world.set_access(at, 0o755, "ann");
+    }
+}
+
+#[test]
+fn a_history_includes_what_an_editor_has_moved_aside() {
+    let mut world = World::unversioned();
+    for file in ["/v/f", "/v/f2"] {
+        world.put(file, b"x").unwrap();
+    }
+    world.run(rename("/v/f", "/v/f~", false)).unwrap();
+    for file in ["/v/f~", "/v/f2"] {
+        world.act(file, EditAction::MoveToTrash).unwrap();
+    }
+    let states = world.earlier("root", "/v/f").0;
+    assert_eq!(
+        Vec::from_iter(states.iter().map(|state| state.path.as_str())),
+        ["/v/f~"]
+    );
+}
+
+#[test]
 fn only_its_owner_reads_a_file_that_was_deleted_before_the_upgrade() {
     let mut world = World::new();
     world.reach(5);
+    world.set_access("/v", 0o755, "root");
     for file in ["/v/gone", "/v/kept"] {
         world.put(file, b"x").unwrap();
         world.set_access(file, 0o644, "ann");
@@ -313,13 +396,16 @@ fn a_directory_shows_the_snapshots_above_it_to_those_who_may_read_them() {
         world.run(mkdir(directory)).unwrap();
     }
     world.put("/v/old/sub/f", b"then").unwrap();
-    world.set_access("/v/old", 0o750, "ann");
+    for (at, mode) in [("/v/old", 0o750), ("/v/old/sub", 0o755), ("/v/old/sub/f", 0o644)] {
+        world.set_access(at, mode, "ann");
+    }
     world.take_snapshot("/v", "above");
     world.run(rename("/v/old", "/v/d", false)).unwrap();
     world.set_access("/v/d", 0o755, "ann");
     world.take_snapshot("/", "top");
     world.take_snapshot("/v/d", "own");
     world.put("/v/d/sub/f", b"now").unwrap();
+    world.set_access("/v/d/sub/f", 0o644, "ann");
     let listed = |world: &World, key| {
         let page = world
             .machine

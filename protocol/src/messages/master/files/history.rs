@@ -91,7 +91,7 @@ pub struct EarlierState {
 pub enum HistoryPart {
     /// The snapshots after this one. They are searched by name, and for the inode that has the path now.
     Snapshots(Option<SnapshotAfter>),
-    /// The directories in the trash that were above the path.
+    /// The directories in the trash that were above the path, and the backups that editors have made of it.
     TrashedDirectories,
     /// The entries of the trash from the path and from below it, after this path and this [`super::TrashId::removed`].
     Trash(Option<(FsPath, u64)>),
