@@ -467,5 +467,5 @@ fn only_the_source_of_a_mirror_can_become_part_of_a_versioned_directory() {
     let refusal = target
         .run(ClientCommand::ChangeAttributes { path, change })
         .unwrap_err();
-    assert_eq!(refusal, Refusal::Mirror(MirrorRefusal::InVersioned));
+    assert_eq!(refusal, Refusal::Mirror(reply::MirrorRefusal::InVersioned));
 }
