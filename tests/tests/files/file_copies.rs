@@ -59,6 +59,7 @@ fn a_copy_shares_space_until_one_of_the_two_goes() {
     let other = upload(&cluster, "/d/large", 3, MIB);
     assert_content(&cluster, "/large", &large);
     gabion(&["rm", "--now", "-r", "/d"]).ok();
+    gabion(&["trash", "empty", "--force"]).ok();
     let leader = cluster.wait_leader();
     cluster.kill(&leader);
     cluster.wait_leader_other_than(&leader);

@@ -255,6 +255,6 @@ fn files_that_were_just_closed_go_to_the_trash() {
         remove='import os, sys
 for path in sys.argv[1:]: os.close(os.open(path, os.O_RDWR)); os.unlink(path)'
         for n in 1 2 3 4; do python3 -c "$remove" d/$n/* & done; wait
-        [ -z "$(find d -type f)" ]; gabion trash restore -qr /d; diff -r d $L/d"#
+        [ -z "$(find d -type f)" ]; gabion trash restore -qr --all /d; diff -r d $L/d"#
     ));
 }

@@ -48,7 +48,7 @@ fn a_confined_key_can_mount_the_root_and_its_own_directory() {
     let expected = [
         format!("ann replace /teams/a/m/one {user}"),
         format!("ann rename /teams/a/m/two /teams/a/m/one {user}"),
-        format!("ann remove /teams/a/m/one {user}"),
+        format!("ann trash /teams/a/m/one {user}"),
     ];
     assert_eq!(trail(&cluster, "--path /teams/a/m/one"), expected);
 

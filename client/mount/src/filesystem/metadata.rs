@@ -60,11 +60,16 @@ impl Filesystem {
             .nodes
             .place(directory)
             .is_ok_and(|place| !place.is_in_snapshot());
-        is_live
-            && directory != ROOT
-            && self.reads_everything().await
-            // The key may have got that right only just now.
-            && matches!(self.ask(directory, AttributeFilter::for_stat()).await, Err(Errno::ESTALE))
+        if !is_live || directory == ROOT {
+            return false;
+        }
+        // The rights come first, because the key may have got them only just now.
+        let reads_everything = self.reads_everything().await;
+        match self.ask(directory, AttributeFilter::for_stat()).await {
+            // It is in the trash.
+            Ok(found) => found.parent.is_none() && found.entry.children == 0,
+            Err(errno) => errno == Errno::ESTALE && reads_everything,
+        }
     }
 
     /// Returns whether the key may read the whole cluster.

@@ -81,12 +81,12 @@ impl Filesystem {
         }
     }
 
-    /// Returns whether the masters still find `ino`, under whatever name.
+    /// Returns whether the directory `ino` still has a name.
     async fn exists(&self, ino: Ino) -> Result<bool> {
         let place = self.context.nodes.place(self.context.nodes.live(ino))?;
         match self.find(&place).await {
             Err(Errno::ENOENT) => Ok(false),
-            found => found.map(|_| true),
+            found => found.map(|found| found.parent.is_some()),
         }
     }
 

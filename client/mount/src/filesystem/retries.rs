@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use gabion_client::{AttributeFilter, Metadata};
-use gabion_protocol::messages::master::TrashRef;
+use gabion_protocol::messages::master::{TrashCause, TrashEntry, TrashRef};
 
 use gabion_protocol::permissions::Permissions;
 
@@ -67,23 +67,24 @@ impl Filesystem {
             return result.map(Some);
         };
         let is_replaced = self.find(&retry.place).await?.entry.ino != retry.found.metadata.entry.ino;
-        if is_replaced && Box::pin(self.is_gone_for_good(node)).await {
+        if is_replaced && Box::pin(self.is_superseded(node)).await {
             Ok(None)
         } else {
             result.map(Some)
         }
     }
 
-    /// Returns whether `node` has no name and cannot be restored. A file that has left the key's grants only seems to be gone.
-    async fn is_gone_for_good(&self, node: Node) -> bool {
+    /// Returns whether `node` has no name, and has been replaced or cannot be restored. A file that has left the key's grants only seems to be gone.
+    async fn is_superseded(&self, node: Node) -> bool {
         let id = TrashRef::Ino(node.ino());
         let (reads_everything, found, trashed) = tokio::join!(
             self.reads_everything(),
             self.ask(node, AttributeFilter::None),
             self.context.client.trash_entry(&id),
         );
+        let was_replaced = |entry: TrashEntry| entry.origin.is_some_and(|origin| origin.cause == TrashCause::Replaced);
         reads_everything
             && matches!(found.map(|found| found.parent), Ok(None) | Err(Errno::ESTALE))
-            && trashed.is_err_and(|error| error.is_not_found())
+            && trashed.map_or_else(|error| error.is_not_found(), was_replaced)
     }
 }
