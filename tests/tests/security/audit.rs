@@ -33,7 +33,7 @@ fn the_trail_says_who_changed_what() {
         "trash restore /teams/a/d",
         "snapshot create /teams/a@s",
         "rm -r /teams/a/d",
-        "trash empty --force",
+        "trash empty --force /teams/a/d",
         "snapshot rm /teams/a@s",
     ] {
         ann.may(&cluster, line);
