@@ -172,11 +172,14 @@ impl History {
                 let source = if is_plain { target.clone() } else { stored_path(state) };
                 format!("gabion snapshot restore {}", word(&format!("{source}@{name}")))
             }
+            // A mount removes a directory after its entries, and those belong to it.
+            Store::Trash(ino) if state.metadata.entry.is_directory() => format!("gabion trash restore -r {}", ino.0),
             Store::Trash(ino) => format!("gabion trash restore {} --parents --force", ino.0),
             Store::TrashedDirectory(_) => {
                 let at = gabion_protocol::text::exact_time(state.time_ms);
                 format!("gabion trash restore -r {path} --at {at} --force")
             }
+            Store::Version(id) if target != state.path => format!("gabion versions restore {path} {id} --force"),
             Store::Version(id) => format!("gabion versions restore {path} {id}"),
         };
         if target != state.path {

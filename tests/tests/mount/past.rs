@@ -76,6 +76,7 @@ fn each_command_of_a_history_brings_its_state_back() {
         done
         gabion mkdir -p /tree/d; put /tree/d/f 1; gabion rm -r /tree; gabion mkdir -p /tree/d; put /tree/d/f 2; gabion rm -r /tree
         [ "$(column /tree event | xargs)" = 'removed removed' ]; [ "$(replay /tree/d/f)" = '2 1' ]
+        rm -r tree; eval "$(column /tree command | sed -n 1p)"; [ $(gabion cat /tree/d/f) = 1 ]
         fails /missing gabion history /missing
     "#;
     Mount::start(&cluster, &[]).run(script);

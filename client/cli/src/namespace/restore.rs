@@ -33,7 +33,10 @@ pub(crate) async fn from_versions(context: &Context, restore: versions::Restore)
         (None, Some(version)) => (Source::Version { path, id }, format!(" from version {version}")),
         (None, None) => (Source::Version { path, id }, " from its previous version".to_owned()),
     };
-    let options = Options::default().to(restore.to).delete(restore.delete);
+    let options = Options::default()
+        .to(restore.to)
+        .delete(restore.delete)
+        .force(restore.force);
     run(context, &source, options, &restore.restoring, &label).await
 }
 

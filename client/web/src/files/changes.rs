@@ -51,7 +51,8 @@ impl Files {
             }),
             _ => return Err(Problem::invalid("The request does not say what to restore.")),
         };
-        let replaces = target.entry().is_ok_and(is_regular) && matches!(source, restore::Source::Trash(_));
+        let replaces = target.entry().is_ok_and(is_regular)
+            && matches!(source, restore::Source::Trash(_) | restore::Source::Version { .. });
         let options = restore::Options::default()
             .to(to)
             .parents(true)

@@ -122,9 +122,12 @@ pub(crate) struct Restore {
     pub(crate) path: FsPath,
     /// Version to restore [default: the newest old version]
     pub(crate) version: Option<VersionId>,
-    /// Restore to this path; for a single file, it must not exist
+    /// Restore to this path; for a single file, it must not exist unless you add --force
     #[arg(long, value_name = "PATH", value_parser = remote_path)]
     pub(crate) to: Option<FsPath>,
+    /// Replace the file at the path that --to names
+    #[arg(long, requires = "to", conflicts_with = "at")]
+    pub(crate) force: bool,
     /// Restore the state at this time, which is local unless it has an offset
     #[arg(long, value_name = "TIME", value_parser = past_time, conflicts_with = "version")]
     pub(crate) at: Option<i64>,
