@@ -84,9 +84,9 @@ impl Quotas {
         assert_eq!(used.limits, self.0, "the tree has the wrong limits");
         // Old versions count too.
         if !tree.settings.contains("versions") {
-            // Each name of a file counts until the first tick after the upgrade.
+            // Each name of a file counts without a quota, and until the first tick after the upgrade.
             let (least, entries) = (tree.image.distinct_bytes(), tree.image.0.len() as u64 - 1);
-            let most = if tree.is_calm && !upgrade::is_pending() {
+            let most = if tree.is_calm && !upgrade::is_pending() && self.0 != QuotaLimits::default() {
                 least
             } else {
                 tree.image.bytes()

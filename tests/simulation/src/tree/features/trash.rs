@@ -2,13 +2,12 @@
 //!
 //! Whatever any call removes, replaces or truncates to nothing is in the trash or has a version, whatever else is turned on.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use gabion_client::procedures::restore::{Choice, Options, Removals, Source};
 use gabion_client::versions::split_version_position;
 use gabion_client::{TrashEntry, TrashRef};
 
+use super::versions::SETTLING;
 use crate::known::{self, Breach};
 use crate::operators::upgrade;
 use crate::tree::doors::Door;
@@ -19,9 +18,6 @@ use crate::tree::restores::{self, Knows, Restore};
 use crate::tree::site::{at, elsewhere, must, top};
 use crate::tree::state::{Record, Tree, UPGRADED};
 use crate::workload::one_in;
-
-/// A pause after which a removal from a versioned directory counts as another operation.
-const BETWEEN_OPERATIONS: Duration = Duration::from_secs(2);
 
 /// The files that the next audit must find.
 #[derive(Default)]
@@ -42,8 +38,9 @@ impl Feature for Trash {
         self.audit(tree).await;
         let Some((door, call)) = mistake(tree) else { return };
         let before = tree.image.clone();
-        if tree.settings.contains("versions") && before.is_directory(&call.path) {
-            tokio::time::sleep(BETWEEN_OPERATIONS).await;
+        let has_several_names = before.names(before.0[&call.path].id).count() > 1;
+        if tree.settings.contains("versions") && (before.is_directory(&call.path) || has_several_names) {
+            tokio::time::sleep(SETTLING).await;
         }
         if !tree.call_through(door, &call).await {
             return;

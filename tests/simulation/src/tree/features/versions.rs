@@ -13,6 +13,7 @@ use gabion_client::{ChangeOptions, Client, ErrorCode, Ino};
 
 use crate::known::{self, Breach};
 use crate::operators::upgrade;
+use crate::tree::doors::Door;
 use crate::tree::feature::Feature;
 use crate::tree::model::call::{Action, new_content};
 use crate::tree::model::image::Node;
@@ -22,6 +23,8 @@ use crate::tree::state::{Record, Tree};
 use crate::workload::{is_accepted, one_in, put};
 
 pub(super) const SUSPENDED: &str = "versioning is suspended";
+/// The time after which a closed file counts no longer as a temporary one, which may change its name without leaving a version.
+pub(super) const SETTLING: Duration = Duration::from_secs(4);
 
 #[derive(Default)]
 pub(super) struct Versions {
@@ -70,6 +73,7 @@ impl Feature for Versions {
         tree: &mut Tree,
         Record {
             call,
+            door,
             facts,
             before,
             after,
@@ -93,7 +97,13 @@ impl Feature for Versions {
         };
         // Truncating an empty file changes nothing.
         let is_kept = |node: &Node| node.length() > 0 || !matches!(call.action, Action::Rewrite(_));
-        for (path, node) in before.files(replaced).filter(|(_, node)| is_kept(node)) {
+        // Linking a temporary file and removing its first name is a rename. The trash's audit checks the loss of the last name.
+        let is_unlink = matches!((door, &call.action), (Door::Mount(_), Action::Remove));
+        let may_be_renamed = |node: &Node| is_unlink && before.names(node.id).count() > 1;
+        for (path, node) in before
+            .files(replaced)
+            .filter(|(_, node)| is_kept(node) && !may_be_renamed(node))
+        {
             self.promised
                 .extend(node.content.clone().map(|content| (path.clone(), content)));
         }
@@ -186,8 +196,8 @@ async fn go_back(tree: &mut Tree) {
         return;
     }
     let (expected, admin, clock) = (tree.image.clone(), &tree.site.admin, elsewhere());
+    tokio::time::sleep(SETTLING).await;
     // The times of versions are those of the leader's clock, and have whole milliseconds.
-    tokio::time::sleep(Duration::from_millis(2)).await;
     let at_ms = must(async || admin.create_dir(&clock).await).await.modified_ms;
     tokio::time::sleep(Duration::from_millis(2)).await;
     tree.work(fastrand::usize(1..6)).await;
