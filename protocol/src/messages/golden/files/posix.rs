@@ -129,7 +129,7 @@ fn golden_restores() {
         modified: master::FileTime::new(1, 3),
         accessed: master::FileTime::new(2, 5),
     };
-    let settings = AttributeChange::SettingsOf(FsPath::root());
+    let settings = master::AttributeChange::SettingsOf(FsPath::root());
     assert_eq!(lines("", &[times, settings]), [" 0e02030405", " 0f012f"]);
     assert_eq!(
         lines("", &[master::MetadataRead::ListTrashed { after: None }]),
