@@ -60,6 +60,12 @@ fn a_tree_comes_back_as_it_was() {
         gabion snapshot create /x@s; gabion xattr set /x/b/top user.note newer; quiet snapshot restore /x@s
         fails /x/b/top gabion xattr get /x/b/top user.note; gabion snapshot rm /x@s
         quiet trash restore /x/b/top; [ $(gabion xattr get /x/b/top user.note) = newer ]"#,
+        // The times of emptied directories, a program that another file has replaced, and a rename in a versioned directory
+        r#"fill /y; touch -d 2020-01-01 y y/docs; was=$(stat -c %y y y/docs); rm -r y; quiet trash restore -r /y
+        [ "$(stat -c %y y y/docs)" = "$was" ]
+        chmod 755 y/top; cp -p y/docs/b y/new; mv y/new y/top; quiet trash restore /y/top; [ $(stat -c %a y/top) = 755 ]
+        gabion versions enable /y; was=$(state /y); at=$(now); mv y/docs y/moved
+        gabion versions restore /y --at $at --delete; [ "$(state /y)" = "$was" ]; gabion versions rm --all /y"#,
         // A replaced file changes places with the present one.
         r#"echo old > p; echo new | gabion upload -f - /p; quiet trash restore /p; [ $(cat p) = old ]
         quiet trash restore /p; [ $(cat p) = new ]"#,

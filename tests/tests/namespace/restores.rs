@@ -293,9 +293,11 @@ fn a_restore_changes_nothing_if_it_is_refused_and_skips_what_has_changed_meanwhi
 }
 
 #[test]
-fn a_renamed_directory_comes_back_in_one_step() {
+fn a_large_renamed_directory_comes_back_in_one_step() {
     let cluster = Cluster::borrowed();
     let gabion = |line: &str| cluster.gabion().args(line.split(' ')).run().ok().text();
+    let many = String::from_iter((0..1000).map(|number| format!(" /d/a/{number}")));
+    gabion(&format!("mkdir -p{many}"));
     for line in [
         "mkdir -p /d/a/b/c",
         "snapshot create /d@s",

@@ -302,7 +302,8 @@ impl Restore {
 
     /// Gives a directory the time of `old`, and those settings that would have hindered its entries.
     async fn finish(&self, step: &Step, old: &Metadata) -> Result<(), Error> {
-        let (client, path, is_new) = (&self.client, &step.path, step.present.is_none());
+        let (client, path) = (&self.client, &step.path);
+        let is_new = step.present.is_none() && !matches!(step.origin, Origin::Trash(..));
         let mut options = ChangeOptions::from(Precondition::Inode(self.inode(path)?));
         if let Origin::Opened(what) = &step.origin {
             let action = EditAction::Restore {

@@ -10,6 +10,9 @@ use crate::procedures::snapshot::diff_page;
 use crate::procedures::tree::place::remote_below;
 use crate::{Entry, Error, ErrorCode, FsPath, Ino, Metadata, snapshot_path};
 
+/// The most entries of a renamed directory that are copied. Unlike a rename, the trash can undo that.
+const COPIED_ENTRIES_MAX: u64 = 1000;
+
 /// A directory whose entries are still to be compared.
 struct Pending {
     stored: FsPath,
@@ -166,6 +169,7 @@ impl Comparison<'_> {
                 present: None,
                 ..
             }) = self.pairs.get(target)
+            && old.found.entry.children > COPIED_ENTRIES_MAX
             // Its newer files must not leave a closed directory.
             && old.found.past.as_ref().is_none_or(|past| past.now.is_empty())
             && let Some((from, present)) = newer.remove(&old.found.entry.ino)
@@ -173,6 +177,9 @@ impl Comparison<'_> {
             && let Some(moved) = self.pairs.remove(&from)
         {
             self.pairs.entry(target.clone()).or_default().present = moved.present;
+            self.warn(&format!(
+                "{from} is renamed to {target}; to undo this restore, also rename it back"
+            ));
             self.moves.push((from, target.clone()));
             directory.present = Some(present);
         }

@@ -227,7 +227,18 @@ impl Comparison<'_> {
             removals.iter().map(|(entry, _)| self.inode(entry.id.ino)),
         ))
         .await?;
+        // A directory that was emptied entry by entry gets the time that it had before the first of them.
+        let mut origins = Vec::from_iter(removals.iter().filter_map(|(entry, _)| entry.origin.as_ref()));
+        origins.sort_by_key(|origin| Reverse(origin.revision));
+        let times = BTreeMap::from_iter(
+            origins
+                .into_iter()
+                .map(|origin| (origin.directory, origin.directory_modified)),
+        );
         let describe = |((entry, reference), mut found): (Removal, Metadata)| {
+            if let (Some(posix), Some(Some(time))) = (&mut found.posix, times.get(&entry.id.ino)) {
+                posix.modified = *time;
+            }
             // Earlier releases did not record the directories above an entry.
             found.past.take_if(|_| entry.origin.is_none());
             let origin = Origin::Trash(reference, entry.origin.and_then(|origin| origin.original));

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_protocol::access::hidden::MARKER_OPERATION;
+use gabion_protocol::messages::master::{Computed, HistoryPart};
+use gabion_protocol::process::wall_ms;
 
 use super::Removals;
 use super::comparison::{Comparison, Old, Origin, Replaces, above, filter, known};
@@ -10,7 +12,7 @@ use super::from_trash::{PAUSE_MS, Removal};
 use crate::procedures::tree::lookup::is_absent;
 use crate::procedures::tree::place::remote_below;
 use crate::versions::{VERSIONS_DIRECTORY, VersionId, VersionPage, Versioning, archived_path, existed_since_ms};
-use crate::{Error, ErrorCode, FsPath, Ino, KeptIn, KeyQuery, Metadata, Walk};
+use crate::{AttributeFilter, Error, ErrorCode, FsPath, Ino, KeptIn, KeyQuery, Metadata, Walk};
 
 fn is_marker(version: &Metadata) -> bool {
     version.version_info().is_some_and(|info| info.is_marker)
@@ -250,13 +252,18 @@ impl Comparison<'_> {
         directories: &BTreeSet<FsPath>,
         at_ms: i64,
     ) -> Result<(), Error> {
-        if self.is_in_place() && !self.options.delete {
-            return Ok(());
-        }
         let mut walk = Walk::new(self.client.clone(), self.source.clone());
         while let Some(next) = walk.next().await {
             let Some((path, entry)) = known(next)? else { continue };
-            let existed = entry.modified_ms <= at_ms || directories.contains(&path);
+            let mut existed = entry.modified_ms <= at_ms || directories.contains(&path);
+            if existed
+                && entry.is_directory()
+                && !directories.contains(&path)
+                && let Some((former, found)) = self.renamed_since(&path, at_ms).await?
+            {
+                existed = false;
+                state.entry(former).or_insert(Some(Old::new(found, Origin::Described)));
+            }
             if entry.is_file() && entry.length > 0 || state.contains_key(&path) || existed && self.is_in_place() {
                 continue;
             }
@@ -273,6 +280,24 @@ impl Comparison<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Returns the last former path within the source of the directory at `path`, if that has been renamed since `at_ms`.
+    async fn renamed_since(&self, path: &FsPath, at_ms: i64) -> Result<Option<(FsPath, Metadata)>, Error> {
+        let age = AttributeFilter::computed::<&str>(&[Computed::Age], []);
+        let placed = known(self.client.at(Ino::ROOT).stat(path, age).await)?;
+        if !placed.is_some_and(|placed| placed.age.is_complete && placed.arrived_ms(wall_ms()) > at_ms) {
+            return Ok(None);
+        }
+        let (_, page) = self.client.history_page(path, HistoryPart::Snapshots(None)).await?;
+        let Some(former) = page
+            .former_names
+            .into_iter()
+            .find(|former| former.path != *path && self.source.holds(&former.path))
+        else {
+            return Ok(None);
+        };
+        Ok(self.stat(path).await?.map(|found| (former.path, found)))
     }
 
     /// Returns the versioned files that `which` removals have taken from the source, each with the time of its removal. If those

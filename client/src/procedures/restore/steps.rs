@@ -105,6 +105,8 @@ struct Planner<'a> {
     directories: BTreeMap<FsPath, Directory>,
     /// For each inode with several names, the path whose entry the other names are linked to.
     leaders: BTreeMap<Ino, &'a FsPath>,
+    /// For each of those inodes, the files that have its names now.
+    names: BTreeMap<Ino, Vec<&'a Metadata>>,
     narrowed: Vec<(&'a FsPath, u32, u32)>,
 }
 
@@ -123,6 +125,7 @@ pub(super) fn decide(of: &Comparison<'_>) -> Result<Restore, Error> {
         restore,
         directories,
         leaders: BTreeMap::new(),
+        names: BTreeMap::new(),
         narrowed: Vec::new(),
     };
     for (from, to) in &of.moves {
@@ -132,9 +135,21 @@ pub(super) fn decide(of: &Comparison<'_>) -> Result<Restore, Error> {
             ..moved
         });
     }
-    for (path, pair) in of.pairs.iter().filter(|(_, pair)| pair.is_same) {
-        if let Some(old) = pair.old.as_ref().filter(|old| links(&old.found) > 1) {
-            planner.leaders.entry(old.found.entry.ino).or_insert(path);
+    for (path, pair) in &of.pairs {
+        if let Some(ino) = pair
+            .old
+            .as_ref()
+            .filter(|old| links(&old.found) > 1)
+            .map(|old| old.found.entry.ino)
+        {
+            planner
+                .names
+                .entry(ino)
+                .or_default()
+                .extend(pair.present.iter().filter(|present| present.entry.is_file()));
+            if pair.is_same {
+                planner.leaders.entry(ino).or_insert(path);
+            }
         }
     }
     for (path, pair) in &of.pairs {
@@ -199,8 +214,12 @@ impl<'a> Planner<'a> {
             }
         }
         let is_exposed = is_exposed || of.is_in_place() && self.has_lost_a_guard(path, old);
-        let is_live =
-            |last: &&Metadata| is_linked && of.is_in_place() && !is_exposed && last.version() == old.found.version();
+        let mut wanted = self.wanted(path, pair, old, is_exposed)?;
+        // A link gets the permissions of the live inode.
+        let is_live = |last: &&Metadata| {
+            let fits = of.options.permissions == Choice::Old || Permissions::of(last) == Permissions::of(&wanted);
+            is_linked && of.is_in_place() && fits && last.version() == old.found.version()
+        };
         let live = old
             .last
             .as_deref()
@@ -216,7 +235,6 @@ impl<'a> Planner<'a> {
         if present.is_some() && replaced.is_none() {
             self.push(Step::new(Act::Remove, path, present));
         }
-        let mut wanted = self.wanted(path, pair, old, is_exposed)?;
         if is_directory {
             self.prepare_directory(path, old, &mut wanted);
             let is_exposed = is_exposed && wanted.entry.mode & 0o011 != 0;
@@ -388,29 +406,37 @@ impl<'a> Planner<'a> {
         } else {
             NewEntry::File
         };
-        let mut both = permissions_for(
-            Intent::Restore {
-                old: &then,
-                last: &last,
-                is_exposed,
-            },
-            kind,
-        );
-        // The inode may have been closed under another name, or after another file had replaced it.
-        let is_copied = pair.present.is_none() && matches!(old.origin, Origin::Stored(_));
-        for guard in old.found.past.iter().flat_map(|past| &past.entries) {
-            if is_copied && guard.owner == both.owner {
-                let mut last = guard.permissions();
-                (last.default_acl, last.windows_acl) = (both.default_acl.clone(), both.windows_acl.clone());
-                both = permissions_for(
-                    Intent::Restore {
-                        old: &both,
-                        last: &last,
-                        is_exposed,
-                    },
-                    kind,
-                );
+        // Another file under its name says nothing about whether it is a program. Whoever may read one can run a copy anyway.
+        let relaxed = |mut last: Permissions, is_other: bool| {
+            if is_other && kind == NewEntry::File {
+                last.set_mode(last.mode() | (last.mode() & 0o444) >> 2);
             }
+            last
+        };
+        let is_other = |found: &Metadata| found.entry.ino != old.found.entry.ino && !pair.is_same;
+        let mut sides = vec![relaxed(last, pair.present.as_ref().is_some_and(is_other))];
+        if matches!(old.origin, Origin::Stored(_)) {
+            // The inode may have been closed under another name, and so may the files that have its other names now.
+            let names = self.names.get(&old.found.entry.ino).into_iter().flatten().copied();
+            let others = old.last.as_deref().into_iter().chain(names);
+            sides.extend(others.map(|found| relaxed(Permissions::of(found), is_other(found))));
+            for guard in old.found.past.iter().flat_map(|past| &past.entries) {
+                let mut last = relaxed(guard.permissions(), pair.present.is_some());
+                (last.default_acl, last.windows_acl) = (sides[0].default_acl.clone(), sides[0].windows_acl.clone());
+                sides.push(last);
+            }
+        }
+        let mut both = then.clone();
+        // The first side decides on the owner and the group, so it comes last.
+        for last in sides.iter().rev() {
+            both = permissions_for(
+                Intent::Restore {
+                    old: &both,
+                    last,
+                    is_exposed,
+                },
+                kind,
+            );
         }
         if kind == NewEntry::File
             && options
@@ -494,7 +520,8 @@ impl<'a> Planner<'a> {
             let is_due = match old.origin {
                 Origin::Stored(_) => !is_same || !old.is_parent && !directory.keeps_newer && has_other_time,
                 Origin::Opened(_) => true,
-                Origin::Trash(..) | Origin::Described | Origin::Unknown => false,
+                Origin::Trash(..) => !is_same && !old.is_parent && directory.is_touched,
+                Origin::Described | Origin::Unknown => false,
             };
             if is_due {
                 let step = Step::new(Act::Finish, path, present.as_ref().filter(|_| *is_same));

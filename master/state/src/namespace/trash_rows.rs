@@ -43,6 +43,10 @@ pub(crate) fn insert(
     wall_ms: i64,
 ) -> Result<(), RowsError> {
     let (sender, actor) = (tx.command.sender(), tx.command.actor());
+    let directory_modified = match key::get(tx.base(), &key::TotalKey(directory))?.and_then(|total| total.modified()) {
+        None => key::get(tx.base(), &key::InodeKey(directory))?.map(|inode| inode.modified()),
+        changed => changed,
+    };
     let origin = tx.is_upgraded().then(|| TrashOrigin {
         directory,
         cause,
@@ -53,6 +57,7 @@ pub(crate) fn insert(
         operation: tx.command.operation(),
         original,
         lived_ms: since.map(|since| tx.now().0.saturating_sub(since.0)),
+        directory_modified,
     });
     let kept = TrashRecord {
         path: path.clone(),

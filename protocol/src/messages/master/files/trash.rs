@@ -128,6 +128,8 @@ pub struct TrashOrigin {
     pub original: Option<FileVersion>,
     /// How long it had existed, in milliseconds. For a truncated file, this is the time since its last change.
     pub lived_ms: Option<u64>,
+    /// The modification time that the directory had before.
+    pub directory_modified: Option<super::posix::FileTime>,
 }
 
 /// The local program on whose behalf a mount makes a change **[format]**.
