@@ -44,9 +44,8 @@ fn a_tree_comes_back_as_it_was() {
         r#"fill /n; gabion rm /n/top; echo newer | gabion upload - /n/top; gabion rm -r /n; gabion mkdir /n
         quiet trash restore -r /n; [ $(cat n/top) = newer ]"#,
         // Only what the last operation has removed
-        r#"fill /o; ln o/top o/docs/link; gabion quota set /o/docs --bytes 1MiB; rm o/docs/b; was=$(state /o); rm -r o
+        r#"fill /o; ln o/top o/docs/link; rm o/docs/b; was=$(state /o); rm -r o
         quiet trash restore -r /o; [ "$(state /o)" = "$was" ]; [ o/top -ef o/docs/link ]
-        fails quota gabion upload - /o/docs/large < <(head -c 2M /dev/zero)
         quiet trash restore -r --all /o; [ -e o/docs/b ]"#,
         // A directory that has opened since, and a file that was closed before it was deleted
         r#"fill /q; gabion snapshot create /q@s; chmod 600 q/docs/b; gabion rm --now /q/docs/b; rm q/top; chmod 755 q

@@ -162,10 +162,10 @@ fn the_command_line_restores_versions_and_destroys_no_locked_one() {
 
         echo 3 | gabion upload --force - $F; echo 4 | gabion upload --parents - /v/new/g
         said=$(gabion snapshot restore --delete /v@s 2>&1); [[ $said != *trash* ]]; gabion snapshot rm /v@s
-        [[ $(ls v) == t && $(history /v) == "- 4 1 - 3 1 2 1 d/f" ]]
+        [[ $(ls v) == t && $(history /v) == "- 4 1 3 1 2 1 d/f" ]]
         echo 5 > $L/only; gabion sync --delete $L gabion:/v
-        fails 'old versions' gabion rm -r --now /v
-        [[ $(history /v) == "- 4 - 5 - 1 - 3 1 2 1 - d/f" ]]
+        fails 'old versions' gabion rm -r --now /v; gabion rm /v/only
+        [[ $(history /v) == "- 4 - 5 - 1 3 1 2 1 - d/f" ]]
         fails 'compliance mode' gabion versions rm --all --bypass-governance /v
         fails RETAINED gabion versions retain $F $(id $F 2) --clear --bypass-governance
         [[ $(history /v) == "- 4 - 5 - 1 3 1 2 1" ]]

@@ -319,6 +319,12 @@ impl Restore {
             }
         }
         self.set_times(&mut options.attributes, old);
+        // A plain entry shows when the directory was created or touched, and a diff compares that.
+        match &step.origin {
+            Origin::Stored(stored) => options.attributes.modified_ms = Some(client.stat(stored).await?.modified_ms),
+            _ if client.is_upgraded() => options.attributes.modified_ms = None,
+            _ => {}
+        }
         let now = client.at(Ino::ROOT).no_symlinks().update(path, options).await?;
         if let (true, Some(old), Some(_)) = (is_new, old.versioning(), now.versioning()) {
             let lock = old

@@ -99,8 +99,14 @@ fn discard(tx: &mut Tx<'_>, found: &Found, (from, to): (&FsPath, &FsPath)) -> Re
 pub(super) fn update(tx: &mut Tx<'_>, ino: Ino, changes: &[AttributeChange]) -> Result<(), ApplyError> {
     for change in changes {
         if let AttributeChange::Times { modified, accessed } = *change {
-            names::set_mode_and_time(tx, ino, None, Some(modified))?;
             let mut inode = tx.require(&InodeKey(ino))?;
+            if inode.is_directory() {
+                let mut total = tx.require(&key::TotalKey(ino))?;
+                total.set_modified(Some(modified));
+                tx.put(&key::TotalKey(ino), &total);
+            } else {
+                tx.set_modified(&mut inode, modified);
+            }
             inode.posix.accessed = Some(accessed);
             tx.put_changed(ino, &mut inode);
         }

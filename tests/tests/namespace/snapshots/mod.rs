@@ -202,7 +202,7 @@ fn a_snapshot_shows_one_moment_until_it_is_removed() {
     let restore = |arguments: &[&str]| {
         cluster
             .gabion()
-            .args(["snapshot", "restore", "/d@s3"])
+            .args(["snapshot", "restore", "--old-permissions", "/d@s3"])
             .args(arguments)
             .run()
             .ok()

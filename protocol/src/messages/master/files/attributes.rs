@@ -95,7 +95,7 @@ pub enum AttributeChange {
     Implicit,
     /// Sets the times to the nanosecond. This needs feature level 6.
     Times {
-        /// The modification time.
+        /// The modification time. For a directory it is that of its entries, which a plain entry does not show.
         modified: FileTime,
         /// The access time.
         accessed: FileTime,
