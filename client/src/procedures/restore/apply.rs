@@ -21,16 +21,14 @@ use crate::{
 fn turn((index, step): &(usize, Step)) -> (u8, isize) {
     let depth = step.path.names().count().cast_signed();
     let length = |found: &Option<Box<Metadata>>| found.as_ref().map(|found| found.entry.length);
-    let is_link = matches!(
-        (&step.link, &step.origin),
-        (Some(Link::Restored(_)), _) | (_, Origin::Trash(_, Some(_)))
-    );
+    let is_copy = matches!(step.origin, Origin::Trash(_, Some(_)));
+    let waits = isize::from(is_copy) + isize::from(matches!(step.link, Some(Link::Restored(_))));
     match step.act {
         Act::Move => (0, index.cast_signed()),
         Act::Remove => (1, 0),
-        Act::Copy if !is_link && length(&step.wanted) <= length(&step.present) => (2, 0),
+        Act::Copy if waits == 0 && length(&step.wanted) <= length(&step.present) => (2, 0),
         Act::Make => (3, depth),
-        Act::Copy | Act::Change => (4, is_link.into()),
+        Act::Copy | Act::Change => (4, waits),
         Act::Finish => (5, -depth),
     }
 }
@@ -192,7 +190,14 @@ impl Restore {
             }
             (_, None, ..) => return client.at(Ino::ROOT).move_to_trash(path, options).await.map(|()| None),
         };
+        let original = if let Origin::Trash(_, Some(original)) = step.origin {
+            Some(original.ino)
+        } else {
+            None
+        };
         match &step.link {
+            // The masters link the original themselves, and take its copy out of the trash.
+            Some(Link::Restored(other)) if Some(self.inode(other)?) == original => {}
             Some(Link::Restored(other)) => {
                 return self
                     .edit(

@@ -107,6 +107,8 @@ struct Planner<'a> {
     leaders: BTreeMap<Ino, &'a FsPath>,
     /// For each of those inodes, the files that have its names now.
     names: BTreeMap<Ino, Vec<&'a Metadata>>,
+    /// For each content of which the trash has copies, the path of the first one.
+    copies: BTreeMap<(Ino, u32), &'a FsPath>,
     narrowed: Vec<(&'a FsPath, u32, u32)>,
 }
 
@@ -126,6 +128,7 @@ pub(super) fn decide(of: &Comparison<'_>) -> Result<Restore, Error> {
         directories,
         leaders: BTreeMap::new(),
         names: BTreeMap::new(),
+        copies: BTreeMap::new(),
         narrowed: Vec::new(),
     };
     for (from, to) in &of.moves {
@@ -248,6 +251,14 @@ impl<'a> Planner<'a> {
             );
         }
         let differs = (wanted.entry.mode, &wanted.attributes) != (old.found.entry.mode, &old.found.attributes);
+        // The original may stay in a removed directory. Its copies then become names of the first one.
+        let link = match old.origin {
+            Origin::Trash(_, Some(original)) if !differs && present.is_none() => {
+                let first = *self.copies.entry((original.ino, original.generation)).or_insert(path);
+                (first != path).then(|| Link::Restored(first.clone()))
+            }
+            _ => link,
+        };
         // The masters link the original of a copy only if the edit sets no permissions, but the link has the present ones anyway.
         let relinks = differs && pair.relinks() && present.is_none() && of.is_in_place() && !is_exposed;
         let link = link.or(old
