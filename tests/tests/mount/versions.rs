@@ -28,10 +28,10 @@ fn programs_in_a_mount_leave_versions() {
             echo 0 > f
             gabion versions enable $V
             echo 1 > f; echo 2 > f; echo 3 >> f; sed -i s/2/4/ f; rm f
-            [[ $(history $V) == "- 4 3 2 3 2 1 0" && -z $(ls -A) ]]
+            [[ $(history $V/f) == "- 4 3 2 3 2 1 0" && $(history $V) == *" 0 - 4 3" && -z $(ls -A) ]]
             fails 'not empty' rmdir "$M$V"
 
-            old=(.versions/*)
+            old=(.versions/f*)
             [[ $(cat "${old[-1]}") == 0 ]]
             fails Read-only rm -f "${old[-1]}"
             fails Read-only truncate -s 0 "${old[-1]}"
@@ -64,6 +64,8 @@ fn whatever_was_closed_is_kept_until_it_expires() {
 
             for line in a b c d; do /bin/echo $line; done > v/log
             [[ $(history $V/log) == "a b c d a" ]]
+            : > v/e; until [[ $(gabion versions list $V/e) != *draft* ]]; do sleep 0.1; done; echo 1 > v/e; mv v/e .
+            [[ $(gabion versions list $V/e | wc -l) == 4 && $(history $V/e) == "- 1" ]]
             ln -s one v/link; rm v/link; ln -s two v/link
             [[ $(history $V/link) == "two - one" ]]
 
@@ -171,7 +173,7 @@ fn the_command_line_restores_versions_and_destroys_no_locked_one() {
         [[ $(history /v) == "- 4 - 5 - 1 3 1 2 1" ]]
 
         printf 'ab\nc\n' > v/tmp; mv v/tmp v/i; printf x 1<> v/i; printf y 1<> v/i; mv v/i i
-        [[ $(history /v/i) == "- yb c xb c ab c" ]]
+        [[ $(history /v/i) == "- yb c xb c ab c" && $(history /v/tmp) == "- ab c" ]]
 
         gabion versions enable /v --object-lock; echo 6 > v/h
         gabion versions retain /v/h --mode governance --until $(date -d '+9 days' +%F); gabion versions hold /v/h

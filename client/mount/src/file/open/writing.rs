@@ -167,7 +167,12 @@ impl OpenFile {
             (self.send(state), is_in_batch)
         };
         outcome(flushed).await?;
-        Ok(is_in_batch || self.end_draft().await)
+        // A shell closes a copy of its descriptor before it writes. The draft of an empty file therefore ends with the release.
+        let has_content = {
+            let state = self.state();
+            state.has_appended || state.view.length() > 0
+        };
+        Ok(is_in_batch || has_content && self.end_draft().await)
     }
 
     /// Ends the draft that the stored edits have begun, and returns whether there was one. If that fails, it ends after a minute.
@@ -175,7 +180,7 @@ impl OpenFile {
         let may_be_draft = {
             let state = &mut *self.state();
             let version = state.view.known().version_info();
-            let is_draft = version.is_some_and(|version| version.is_draft) && state.view.length() > 0;
+            let is_draft = version.is_some_and(|version| version.is_draft);
             std::mem::take(&mut state.has_appended) || is_draft
         };
         match self.writer.as_ref().filter(|_| may_be_draft) {

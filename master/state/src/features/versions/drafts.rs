@@ -1,8 +1,5 @@
 //! Decides whether a draft may be superseded without being kept, and ends it when its writer closes the file.
 //!
-//! A closed draft is never overwritten. For a moment it may still get another name, because programs close a temporary file before
-//! they rename it.
-//!
 //! Invariant: the bytes that were written to a draft stay locked until its retention ends, in this version or in a later one.
 
 use std::collections::BTreeSet;
@@ -14,23 +11,35 @@ use gabion_protocol::path::FsPath;
 use super::{archive, retention};
 use crate::history::lookup;
 use crate::history::slot::Slot;
-use crate::store::key::{self, ExtentKey, InodeKey, Key as _, Version};
+use crate::store::key::{self, ExtentKey, Inode, InodeKey, Key as _, Version};
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::Tx;
 
-/// Ends the draft of `file`, if it is one. An empty file stays a draft, because a shell closes it before it writes the content. So does
-/// a file that is too fragmented to copy, because its next write would otherwise fail.
+/// Ends the draft of `file`, if it is one. A file that is too fragmented to copy stays a draft, because its next write would
+/// otherwise fail.
 pub(crate) fn end(tx: &mut Tx<'_>, file: Ino) -> Result<(), RowsError> {
     let mut inode = tx.require(&InodeKey(file))?;
     if let Some(version) = inode.stored_version().filter(|version| version.is_draft(tx.now()))
-        && inode.file().is_some_and(|content| content.length > 0)
-        && archive::can_copy(tx, &inode, inode.names().count())
+        && can_keep(tx, &inode)
     {
-        inode.set_version(version.closed(tx.now()));
+        inode.set_version(Version {
+            draft_until: None,
+            ..version
+        });
         inode.since = tx.moment();
         tx.put(&InodeKey(file), &inode);
     }
     Ok(())
+}
+
+fn can_keep(tx: &Tx<'_>, inode: &Inode) -> bool {
+    archive::can_copy(tx, inode, inode.names().count().max(1))
+}
+
+/// Returns whether even a draft leaves a version when `inode` gains or loses a name. No name counts as temporary, because a restore
+/// to a time would then miss it.
+pub(super) fn survives_renaming(tx: &Tx<'_>, inode: &Inode) -> bool {
+    tx.is_upgraded() && can_keep(tx, inode)
 }
 
 /// Returns whether `version` is a draft that may become a new version at the path `to`, if that is known. The new version must be
@@ -45,7 +54,7 @@ pub(super) fn may_move(tx: &Tx<'_>, slot: &Slot, version: &Version, to: Option<&
 /// Returns whether `version` is a draft, and a new version at `slots` would be retained for at least as long.
 pub(super) fn may_continue(tx: &Tx<'_>, slots: &[Slot], version: &Version) -> Result<bool, RowsError> {
     let next = retention::by_default(tx, slots)?;
-    Ok(version.is_unpublished(tx.now())
+    Ok(version.is_draft(tx.now())
         && version.retention.is_none_or(|(mode, until)| {
             next.is_some_and(|(next_mode, next_until)| next_mode == mode && next_until.state >= until.state)
         }))
@@ -73,7 +82,7 @@ pub(super) fn may_overwrite(
     (file, version): (Ino, &Version),
     replaced: &[(u64, u64)],
 ) -> Result<bool, RowsError> {
-    if version.is_closed || !may_continue(tx, all_slots, version)? {
+    if !may_continue(tx, all_slots, version)? {
         return Ok(false);
     }
     if version.retention.is_none() {

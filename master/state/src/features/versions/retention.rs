@@ -133,7 +133,7 @@ pub(super) fn set(
     let before =
         key::get(tx.base(), &InodeKey(file))?.and_then(|inode| inode.version().or_else(|| inode.stored_version()));
     // A version that continues a draft may be all that is left of the draft's bytes.
-    let is_new = before.is_none_or(|before| before.number != version.number && !before.is_unpublished(now.state));
+    let is_new = before.is_none_or(|before| before.number != version.number && !before.is_draft(now.state));
     version.retention = match (version.active_retention(now), new) {
         (_, Some(_)) if is_new => new,
         (Some((old_mode, old)), Some((mode, until))) if mode == old_mode && until.wall_ms >= old.wall_ms => {

@@ -86,7 +86,7 @@ fn enter(tx: &mut Tx<'_>, mut slots: Vec<Slot>, ino: Ino, inode: &mut Inode) -> 
     let before = key::get(tx.base(), &InodeKey(ino))?;
     // A mount creates a file before it writes the content.
     let mut draft_until = (tx.command.edit.time.is_some() && before.is_none()).then(|| tx.now().plus(DRAFT_MS));
-    let (others, mut after, mut is_closed) = (Slot::all_of(tx.rows(), inode.names())?, 0, false);
+    let (others, mut after) = (Slot::all_of(tx.rows(), inode.names())?, 0);
     slots.extend(others.iter().cloned());
     if let Some(version) = inode.version().filter(|_| !others.is_empty()) {
         // No client has seen a version that this command has created, but it may have inherited the lock of a draft.
@@ -94,22 +94,17 @@ fn enter(tx: &mut Tx<'_>, mut slots: Vec<Slot>, ino: Ino, inode: &mut Inode) -> 
             .and_then(|inode| inode.version())
             .is_some_and(|old| old.number == version.number);
         let matters = is_seen || version.retention.is_some() || version.has_legal_hold;
-        if matters && !drafts::may_continue(tx, &slots, &version)? {
+        if matters && (drafts::survives_renaming(tx, inode) || !drafts::may_continue(tx, &slots, &version)?) {
             let keeping = Vec::from_iter(others.iter().filter(|slot| slot.keeps(&version)));
             archive::insert_copies(tx, &keeping, ino, inode, version)?;
         }
-        (draft_until, after, is_closed) = (version.draft_until, version.number, version.is_closed);
+        (draft_until, after) = (version.draft_until, version.number);
     }
     // A symlink has no writer. It gets no retention, because S3 could not show what blocks the deletion of a bucket.
     let version = match inode.is_symlink() {
-        true => Version {
-            draft_until,
-            ..next(tx, &slots, after)?
-        }
-        .closed(tx.now()),
+        true => next(tx, &slots, after)?,
         false => Version {
             draft_until,
-            is_closed,
             ..next_file(tx, &slots, after)?
         },
     };
@@ -170,14 +165,15 @@ fn leave(tx: &mut Tx<'_>, slots: &[Slot], ino: Ino, inode: &mut Inode, why: Depa
     }
     let stays_open = archive::can_copy(tx, inode, 1) && unlinked::is_kept_open(tx.rows(), ino, tx.now())?;
     let lives_on = matches!(why, Departure::Moved(_)) || inode.has_name() || stays_open;
-    let mut is_archived = false;
+    let (mut is_archived, may_pass) = (false, !drafts::survives_renaming(tx, inode));
     for slot in slots {
         let is_passing = match why {
-            // Programs publish a temporary file by renaming it. A rename is also the remedy for a name that cannot be versioned.
+            // A rename is the remedy for a name that cannot be versioned.
             Departure::Moved(to) => {
-                drafts::may_move(tx, slot, &version, to)? || predates_versioning && slot.archive_path(0).is_err()
+                may_pass && drafts::may_move(tx, slot, &version, to)?
+                    || predates_versioning && slot.archive_path(0).is_err()
             }
-            Departure::Removed => drafts::is_published(tx, slot, &version, other.as_ref())?,
+            Departure::Removed => may_pass && drafts::is_published(tx, slot, &version, other.as_ref())?,
             Departure::Replaced => false,
         };
         if is_passing || slot.ignores(&version) {
@@ -224,7 +220,8 @@ pub(crate) fn govern_removal(tx: &Tx<'_>, path: &FsPath, ino: Ino) -> Result<boo
     };
     let others = Slot::all_of(tx.rows(), inode.names())?;
     let other = others.iter().find(|other| other.path != *path);
-    Ok(!is_ordinary(tx) || slot.keeps(&version) && !drafts::is_published(tx, &slot, &version, other)?)
+    let is_passing = !drafts::survives_renaming(tx, &inode) && drafts::is_published(tx, &slot, &version, other)?;
+    Ok(!is_ordinary(tx) || slot.keeps(&version) && !is_passing)
 }
 
 /// Keeps the version that `file` holds, and removes the metadata that the write makes untrue. Returns whether the archive has

@@ -61,7 +61,6 @@ pub fn import(tx: &mut Tx<'_>, ino: Ino, state: Option<VersionState>, wall_ms: i
                 draft_until: None,
                 retention,
                 has_legal_hold: info.has_legal_hold,
-                is_closed: false,
             };
             if let Some(slot) = Slot::of_names(tx.rows(), inode.names())? {
                 version_index::note_retention(tx, slot.root, &version)?;

@@ -383,24 +383,13 @@ impl Inode {
     pub fn stored_version(&self) -> Option<Version> {
         match &self.versions {
             Some(VersionRole::File(version)) => Some(**version),
-            Some(VersionRole::ClosedFile(version)) => Some(Version {
-                is_closed: true,
-                ..**version
-            }),
             Some(VersionRole::Directory(_)) | None => None,
         }
     }
 
     /// Stores the version that this inode holds.
     pub fn set_version(&mut self, version: Version) {
-        let role = match version.is_closed && version.draft_until.is_some() {
-            true => VersionRole::ClosedFile,
-            false => VersionRole::File,
-        };
-        self.versions = Some(role(Box::new(Version {
-            is_closed: false,
-            ..version
-        })));
+        self.versions = Some(VersionRole::File(Box::new(version)));
     }
 
     /// Returns the settings of a versioned directory.
@@ -408,7 +397,7 @@ impl Inode {
     pub fn versioning(&self) -> Option<Versioning> {
         match self.versions {
             Some(VersionRole::Directory(settings)) => Some(settings),
-            Some(VersionRole::File(_) | VersionRole::ClosedFile(_)) | None => None,
+            Some(VersionRole::File(_)) | None => None,
         }
     }
 

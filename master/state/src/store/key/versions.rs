@@ -1,7 +1,7 @@
 //! Versioned directories, and the versions in them.
 
 use gabion_protocol::ids::StateTime;
-use gabion_protocol::messages::master::{PUBLISH_MS, Retention, RetentionMode, VersionInfo, Versioning};
+use gabion_protocol::messages::master::{Retention, RetentionMode, VersionInfo, Versioning};
 use serde::{Deserialize, Serialize};
 
 use super::deadline::{Deadline, Now};
@@ -13,8 +13,6 @@ pub enum VersionRole {
     Directory(Versioning),
     /// It is a version. The box keeps all other inodes small.
     File(Box<Version>),
-    /// It is a version that [`Version::is_closed`], from feature level 6 on.
-    ClosedFile(Box<Version>),
 }
 
 /// A [`VersionInfo`] as the masters store it.
@@ -29,9 +27,6 @@ pub struct Version {
     pub draft_until: Option<StateTime>,
     pub retention: Option<(RetentionMode, Deadline)>,
     pub has_legal_hold: bool,
-    /// Whether its writer has ended the draft. Until [`Self::draft_until`], it may still move to another name without being kept.
-    #[serde(skip)]
-    pub is_closed: bool,
 }
 
 impl Version {
@@ -44,21 +39,7 @@ impl Version {
     /// Returns whether this is still a draft.
     #[must_use]
     pub fn is_draft(&self, now: StateTime) -> bool {
-        !self.is_closed && self.is_unpublished(now)
-    }
-
-    /// Returns whether this is a draft, or was one a moment ago. Its name may then be a temporary one.
-    pub(crate) fn is_unpublished(&self, now: StateTime) -> bool {
         self.draft_until.is_some_and(|until| now < until)
-    }
-
-    /// Returns this version after its writer has closed it.
-    pub(crate) fn closed(self, now: StateTime) -> Self {
-        Self {
-            draft_until: self.draft_until.min(Some(now.plus(PUBLISH_MS))),
-            is_closed: true,
-            ..self
-        }
     }
 
     /// Returns the retention, unless it has expired.

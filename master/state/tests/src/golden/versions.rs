@@ -13,7 +13,7 @@ pub(super) fn all(golden: &mut Golden) {
     let mut file = inode(Body::File(CONTENT));
     file.set_version(Version {
         number: 9, null_number: 8, created_ms: 3, is_marker: false, is_old: true, draft_until: Some(StateTime(5)),
-        retention: Some((mode, until)), has_legal_hold: true, is_closed: false,
+        retention: Some((mode, until)), has_legal_hold: true,
     });
     golden.row("inode.version", &InodeKey(Ino(2)), &file);
     let versions = Some(VersionRole::Directory(Versioning { has_object_lock: true, ..Versioning::default() }));
@@ -32,21 +32,6 @@ fn closed_drafts_and_expiries_keep_their_bytes() {
     use gabion_protocol::keys::hex;
     use gabion_protocol::messages::encode;
     use gabion_protocol::messages::master::VersionChange;
-    let mut file = inode(Body::File(CONTENT));
-    file.set_version(Version {
-        number: 9,
-        draft_until: Some(StateTime(5)),
-        is_closed: true,
-        ..Version::default()
-    });
-    assert_eq!(hex(&encode(&file.versions)), "0102090000000001050000");
-    assert!(
-        Inode::decode(&file.encode())
-            .unwrap()
-            .stored_version()
-            .unwrap()
-            .is_closed
-    );
     assert_eq!(hex(&VersionExpiryKey(Ino(2)).encode()), "510000000000000002");
     assert_eq!(VersionExpiry { after_ms: 7 }.encode(), [1, 7]);
     assert_eq!(

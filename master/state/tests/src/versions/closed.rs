@@ -1,6 +1,6 @@
 //! Predicts the versions of files that are closed, of symlinks, and of a directory whose old versions expire.
 
-use gabion_protocol::messages::master::{DRAFT_MS, PUBLISH_MS};
+use gabion_protocol::messages::master::DRAFT_MS;
 use gabion_state::versions::expiry::Scan;
 
 use super::*;
@@ -13,9 +13,8 @@ struct Version {
     /// The content or the target; `None` for a delete marker.
     text: Option<String>,
     is_symlink: bool,
-    /// Until when a write may supersede it, and until when a rename may.
+    /// Until when a write may supersede it.
     open_until: u64,
-    unpublished_until: u64,
     /// When it became old.
     archived: Option<u64>,
 }
@@ -127,14 +126,11 @@ fn step(world: &mut World, keys: &mut BTreeMap<String, History>, random: &mut Ra
             world.write(at, text.as_bytes(), None).unwrap();
             history.0.pop_if(|_| now < version.open_until);
             history.add(now, Some(text), false);
-            let draft = history.0.last_mut().unwrap();
-            (draft.open_until, draft.unpublished_until) = (now + DRAFT_MS, now + DRAFT_MS);
+            history.0.last_mut().unwrap().open_until = now + DRAFT_MS;
         }
-        (6, Some(version)) => {
+        (6, Some(_)) => {
             world.change(at, VersionChange::EndDraft).unwrap();
-            if let Some(draft) = history.0.last_mut().filter(|_| now < version.open_until) {
-                (draft.open_until, draft.unpublished_until) = (0, version.open_until.min(now + PUBLISH_MS));
-            }
+            history.0.last_mut().unwrap().open_until = 0;
         }
         (7, Some(version)) => {
             world.act(at, EditAction::MoveToTrash).unwrap();
@@ -145,10 +141,7 @@ fn step(world: &mut World, keys: &mut BTreeMap<String, History>, random: &mut Ra
             let (above, _) = to.parent_and_name().unwrap();
             let _ = world.run(mkdir(above.as_str()));
             world.run(rename(at, to.as_str(), true)).unwrap();
-            match history.0.pop_if(|_| now < version.unpublished_until) {
-                Some(_) => history.cover(now),
-                None => history.mark(now, version.is_symlink),
-            }
+            history.mark(now, version.is_symlink);
             keys.get_mut(&other).unwrap().add(now, version.text, version.is_symlink);
         }
         // S3 deletes no symlink.
@@ -166,7 +159,7 @@ fn step(world: &mut World, keys: &mut BTreeMap<String, History>, random: &mut Ra
                 versions.retain(|version| version.archived.is_none_or(|since| now < since + KEEP_MS));
             }
         }
-        _ => world.wait([1, PUBLISH_MS, DRAFT_MS, KEEP_MS / 2][random.below(4)]),
+        _ => world.wait([1, DRAFT_MS, KEEP_MS / 2][random.below(3)]),
     }
 }
 
@@ -190,6 +183,20 @@ fn closed_files_and_symlinks_keep_their_versions_until_they_expire() {
             assert_eq!(world.described(AttributeFilter::None, limit), expected);
         }
     }
+}
+
+#[test]
+fn a_draft_leaves_a_version_when_it_gains_or_loses_a_name() {
+    let mut world = World::upgraded();
+    world.put("/v/first", b"-").unwrap();
+    world.write("/v/first", b"x", None).unwrap();
+    let file = world.ino("/v/first");
+    world.act("/v/second", EditAction::HardLink { file }).unwrap();
+    assert_eq!(world.history("/v/first"), ["x", "x", "-"]);
+    let unlink = posix::mutation(Ino::ROOT, "/v/second", EditAction::Remove);
+    world.run(ClientCommand::Mutate(vec![unlink])).unwrap();
+    assert_eq!(world.history("/v/second"), ["-", "x"]);
+    world.machine.check();
 }
 
 #[test]

@@ -16,8 +16,6 @@ pub const VERSION_SEPARATOR: char = '\u{1}';
 pub const SHORT_NAME_BYTES_MAX: usize = NAME_BYTES_MAX - 17;
 /// A draft that nobody closes becomes permanent when it has not been written to for this many milliseconds.
 pub const DRAFT_MS: u64 = 60_000;
-/// A closed draft may be renamed for this many milliseconds without leaving a version at its temporary name.
-pub const PUBLISH_MS: u64 = 3_000;
 /// The longest retention, as in Amazon S3.
 pub const RETENTION_MAX: RetentionPeriod = RetentionPeriod::Years(100);
 

@@ -7,7 +7,6 @@ use gabion_client::procedures::restore::{Choice, Options, Removals, Source};
 use gabion_client::versions::split_version_position;
 use gabion_client::{TrashEntry, TrashRef};
 
-use super::versions::SETTLING;
 use crate::known::{self, Breach};
 use crate::operators::upgrade;
 use crate::tree::doors::Door;
@@ -38,10 +37,6 @@ impl Feature for Trash {
         self.audit(tree).await;
         let Some((door, call)) = mistake(tree) else { return };
         let before = tree.image.clone();
-        let has_several_names = before.names(before.0[&call.path].id).count() > 1;
-        if tree.settings.contains("versions") && (before.is_directory(&call.path) || has_several_names) {
-            tokio::time::sleep(SETTLING).await;
-        }
         if !tree.call_through(door, &call).await {
             return;
         }

@@ -13,7 +13,6 @@ use gabion_client::{ChangeOptions, Client, ErrorCode, Ino};
 
 use crate::known::{self, Breach};
 use crate::operators::upgrade;
-use crate::tree::doors::Door;
 use crate::tree::feature::Feature;
 use crate::tree::model::call::{Action, new_content};
 use crate::tree::model::image::Node;
@@ -23,8 +22,6 @@ use crate::tree::state::{Record, Tree};
 use crate::workload::{is_accepted, one_in, put};
 
 pub(super) const SUSPENDED: &str = "versioning is suspended";
-/// The time after which a closed file counts no longer as a temporary one, which may change its name without leaving a version.
-pub(super) const SETTLING: Duration = Duration::from_secs(4);
 
 #[derive(Default)]
 pub(super) struct Versions {
@@ -32,8 +29,6 @@ pub(super) struct Versions {
     promised: Vec<(String, Bytes)>,
     /// The permanent versions that have been read, by path and number.
     seen: BTreeMap<(String, u64), Bytes>,
-    /// Those of them that were current. If one has only just been closed, it may get another name without being kept.
-    current: Vec<(String, u64)>,
 }
 
 pub(super) async fn change(tree: &Tree, change: VersionChange) {
@@ -73,7 +68,6 @@ impl Feature for Versions {
         tree: &mut Tree,
         Record {
             call,
-            door,
             facts,
             before,
             after,
@@ -81,9 +75,6 @@ impl Feature for Versions {
             ..
         }: &Record,
     ) {
-        if !matches!(call.action, Action::Upload(_) | Action::Rewrite(_)) {
-            self.current.drain(..).for_each(|key| _ = self.seen.remove(&key));
-        }
         if !has_succeeded || !facts.contains(Self::NAME) || facts.contains(SUSPENDED) {
             return;
         }
@@ -97,13 +88,7 @@ impl Feature for Versions {
         };
         // Truncating an empty file changes nothing.
         let is_kept = |node: &Node| node.length() > 0 || !matches!(call.action, Action::Rewrite(_));
-        // Linking a temporary file and removing its first name is a rename. The trash's audit checks the loss of the last name.
-        let is_unlink = matches!((door, &call.action), (Door::Mount(_), Action::Remove));
-        let may_be_renamed = |node: &Node| is_unlink && before.names(node.id).count() > 1;
-        for (path, node) in before
-            .files(replaced)
-            .filter(|(_, node)| is_kept(node) && !may_be_renamed(node))
-        {
+        for (path, node) in before.files(replaced).filter(|(_, node)| is_kept(node)) {
             self.promised
                 .extend(node.content.clone().map(|content| (path.clone(), content)));
         }
@@ -127,7 +112,6 @@ impl Versions {
     /// Checks that no version is missing, and returns the paths and contents of all.
     async fn audit(&mut self, tree: &Tree) -> Vec<(String, Bytes)> {
         let (mut found, mut earlier) = (Vec::new(), std::mem::take(&mut self.seen));
-        self.current.clear();
         for (file, version) in tree
             .site
             .versions("")
@@ -141,7 +125,6 @@ impl Versions {
                 None => tree.site.read_version(&file, version.id()).await,
             };
             if version.id() != VersionId::Null && !version.is_draft {
-                self.current.extend((!version.is_old).then(|| key.clone()));
                 self.seen.insert(key, content.clone());
             }
             found.push((file, content));
@@ -191,16 +174,34 @@ impl Versions {
 
 /// Makes some calls, and then restores the files to the time before them.
 async fn go_back(tree: &mut Tree) {
-    // No version records the present state of a file that a program still has open.
-    if tree.site.versions("").await.iter().any(|(_, version)| version.is_draft) {
-        return;
-    }
-    let (expected, admin, clock) = (tree.image.clone(), &tree.site.admin, elsewhere());
-    tokio::time::sleep(SETTLING).await;
+    let (mut expected, admin, clock) = (tree.image.clone(), &tree.site.admin, elsewhere());
+    let (versions, first_record) = (tree.site.versions("").await, tree.records.len());
     // The times of versions are those of the leader's clock, and have whole milliseconds.
     let at_ms = must(async || admin.create_dir(&clock).await).await.modified_ms;
     tokio::time::sleep(Duration::from_millis(2)).await;
     tree.work(fastrand::usize(1..6)).await;
+    // A draft that a write has continued was never closed in that state, so the file goes back to the version before it.
+    let later = tree.site.versions("").await;
+    for (file, draft) in versions.iter().filter(|(_, version)| version.is_draft) {
+        let id = expected.0[file].id;
+        let is_write =
+            |Record {
+                 call, facts, before, ..
+             }: &Record| { facts.contains("write") && before.names(id).any(|name| *name == call.path) };
+        let is_kept = later
+            .iter()
+            .any(|(path, kept)| path == file && kept.number == draft.number);
+        if !is_kept && tree.records[first_record..].iter().any(is_write) {
+            let previous = versions.iter().find(|(path, version)| path == file && version.is_old);
+            match previous.filter(|(_, version)| !version.is_marker) {
+                Some((_, version)) => {
+                    let content = tree.site.read_version(file, version.id()).await;
+                    expected.0.insert(file.clone(), Node::new(Some(content), None));
+                }
+                None => drop(expected.0.remove(file)),
+            }
+        }
+    }
     let restore = Restore {
         source: Source::Versions { path: top(), at_ms },
         options: Options::default().delete(true),
