@@ -49,13 +49,14 @@ pub fn decide(intent: Intent<'_>, kind: NewEntry) -> Permissions {
         Intent::New(asked, Destination::In(directory)) => directory.for_new(kind, asked),
         Intent::New(asked, Destination::Over(replaced)) => replacement(replaced.clone(), asked),
         Intent::Preserve(source, lost) => preserved(source.clone(), kind, lost),
-        Intent::Restore { old, last, is_exposed } => restored(old, last, is_exposed),
+        Intent::Restore { old, last, is_exposed } => restored(old, last, kind, is_exposed),
     }
 }
 
-fn restored(old: &Permissions, last: &Permissions, is_exposed: bool) -> Permissions {
-    let either = |old: &String, last: &String| if last.is_empty() { old.clone() } else { last.clone() };
-    let group = either(&old.group, &last.group);
+fn restored(old: &Permissions, last: &Permissions, kind: NewEntry, is_exposed: bool) -> Permissions {
+    let group = if last.group.is_empty() { &old.group } else { &last.group }.clone();
+    // An upload creates missing directories without an owner. One that is open to all hides nothing from the old owner.
+    let is_stand_in = kind == NewEntry::Directory && last.owner.is_empty() && last.stored_mode() & 0o055 == 0o055;
     let [one, other] = [old, last].map(|side| {
         let lost = Lost {
             group: side.group != group,
@@ -64,7 +65,7 @@ fn restored(old: &Permissions, last: &Permissions, is_exposed: bool) -> Permissi
         preserved(side.clone(), NewEntry::Directory, lost)
     });
     let mut both = Permissions {
-        owner: either(&old.owner, &last.owner),
+        owner: if is_stand_in { &old.owner } else { &last.owner }.clone(),
         group,
         default_acl: last.default_acl.clone(),
         windows_acl: last.windows_acl.clone().or_else(|| old.windows_acl.clone()),
@@ -206,6 +207,18 @@ mod tests {
                     "{account:?} {bit} {old:?} {last:?}"
                 );
             }
+        }
+    }
+
+    #[test]
+    fn the_old_owner_regains_only_an_open_directory_that_has_no_owner() {
+        for (kind, mode, owner) in [
+            (NewEntry::File, 0o755, ""),
+            (NewEntry::Directory, 0o700, ""),
+            (NewEntry::Directory, 0o755, "ann"),
+        ] {
+            let (old, last, is_exposed) = (&owned(0o755), &Permissions::of_mode(mode), false);
+            assert_eq!(decide(Intent::Restore { old, last, is_exposed }, kind).owner, owner);
         }
     }
 

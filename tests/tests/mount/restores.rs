@@ -68,6 +68,11 @@ fn a_tree_comes_back_as_it_was() {
         // A replaced file changes places with the present one.
         r#"echo old > p; echo new | gabion upload -f - /p; quiet trash restore /p; [ $(cat p) = old ]
         quiet trash restore /p; [ $(cat p) = new ]"#,
+        // A replacement without an owner, and a private file without one
+        r#"echo old > k; chown 54321 k; echo new | gabion upload - /l; gabion mv -f /l /k
+        fails 'to none' gabion trash restore /k; gabion trash restore --keep-owner /k
+        [ $(cat k) = old ]; [ $(stat -c %u k) != 54321 ]
+        chmod 600 k; echo new > l; chown 54321 l; mv l k; fails 'from none' gabion trash restore /k"#,
         // A removal in a versioned directory
         r#"gabion mkdir /w; gabion versions enable /w; fill /w/h; rm w/h/docs/b; mv w/h/top w/h/renamed
         was=$(state /w/h); rm -r w/h

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use gabion_protocol::permissions::{
-    Guard, Intent, NewEntry, Permissions, SETGID, SETUID, WINDOWS_ACL, decide as permissions_for,
+    Guard, Intent, NewEntry, Permissions, READ, SETGID, SETUID, WINDOWS_ACL, decide as permissions_for,
 };
 
 use super::comparison::{Comparison, Old, Origin, Pair, Replaces, above, is_setting, links};
@@ -400,18 +400,6 @@ impl<'a> Planner<'a> {
             return Ok(wanted);
         }
         let last = pair.last_permissions().unwrap_or_else(|| then.clone());
-        if then.owner != last.owner
-            && !then.owner.is_empty()
-            && !last.owner.is_empty()
-            && options.permissions == Choice::Narrow
-        {
-            let message = format!(
-                "cannot restore {path}: its owner has changed from {} to {}",
-                then.owner, last.owner
-            );
-            let help = "use --old-permissions to bring back the old owners and permissions, or --keep-owner to keep the new owners";
-            return Err(Error::refused(ErrorCode::Conflict, message, help));
-        }
         let kind = if wanted.entry.is_directory() {
             NewEntry::Directory
         } else {
@@ -448,6 +436,15 @@ impl<'a> Planner<'a> {
                 },
                 kind,
             );
+        }
+        // The new owner of a file that had none gains nothing if everybody could read it.
+        let is_given = then.owner.is_empty() && (kind == NewEntry::Directory || then.mode() & READ != 0);
+        if both.owner != then.owner && !is_given && options.permissions == Choice::Narrow {
+            let [from, to] =
+                [&then.owner, &both.owner].map(|name| if name.is_empty() { "none" } else { name.as_str() });
+            let message = format!("cannot restore {path}: its owner has changed from {from} to {to}");
+            let help = "use --old-permissions to bring back the old owners and permissions, or --keep-owner to keep the new owners";
+            return Err(Error::refused(ErrorCode::Conflict, message, help));
         }
         if kind == NewEntry::File
             && options

@@ -8,7 +8,7 @@ use gabion_client::procedures::restore::{self, Choice, Options, Source};
 use gabion_client::{Client, Error, ErrorCode};
 
 use super::model::exceptions;
-use super::model::image::{Image, Node, Permissions, SUPERUSER, ancestors, is_within};
+use super::model::image::{Image, Node, Permissions, ancestors, is_within};
 use super::site::insist;
 use super::state::Tree;
 use crate::faults::choose;
@@ -117,10 +117,7 @@ impl Restore<'_> {
             let moved = old.and_then(|old| before.0.values().find(|now| now.id == old.id));
             let limits = [old, moved.filter(|_| is_within(path, self.path)), before.0.get(path)];
             let exceeds = |limit: &Node| mode(node) & !mode(limit) != 0;
-            // An entry that the library has created has no owner, so the old owner may get the old content back.
-            let is_returned = |present: &Node| owner(present) == SUPERUSER && !found.is_wider(&self.expected, path);
-            let is_wider = found.is_wider(before, path) && !before.0.get(path).is_some_and(is_returned);
-            if is_wider || limits.into_iter().flatten().any(exceeds) {
+            if found.is_wider(before, path) || limits.into_iter().flatten().any(exceeds) {
                 let details = format!("{path:.30} is {node:?}, but its old, last and present states are {limits:?}");
                 known::report(Breach::WiderAccess, facts, details);
             }
@@ -132,10 +129,6 @@ impl Restore<'_> {
             }
         }
     }
-}
-
-fn owner(node: &Node) -> u32 {
-    node.permissions.map_or(SUPERUSER, |permissions| permissions.owner)
 }
 
 fn mode(node: &Node) -> u32 {
