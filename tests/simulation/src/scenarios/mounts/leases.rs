@@ -53,6 +53,25 @@ pub(super) async fn timed_mkdir(directory: &str) -> Duration {
     began.elapsed()
 }
 
+pub(super) async fn a_mounted_directory_opens_at_once_without_a_notice() {
+    form::<3>(&[]).await;
+    let (admin, top) = (cluster::admin(), path("/top"));
+    mkdir("/top").await;
+    admin
+        .set_attributes(&top, Some(0o700), None)
+        .await
+        .expect("the masters answer");
+    // A mount with such a long cache time gets no notices.
+    let mount = Mount::start("reader", "/top", |options| options.cache = Duration::from_hours(1)).await;
+    let user = mount.process(1001, 1001);
+    assert_eq!(user.stat("missing").await.err(), Some(Errno::ACCESS));
+    admin
+        .set_attributes(&top, Some(0o755), None)
+        .await
+        .expect("the masters answer");
+    assert_eq!(user.stat("missing").await.err(), Some(Errno::NOENT));
+}
+
 pub(super) async fn a_silent_mount_delays_only_its_directories_and_only_once() {
     form::<3>(&[]).await;
     for directory in ["/a", "/b", "/c", "/c/unread"] {

@@ -36,6 +36,7 @@ pub(crate) const ALL: &[Scenario] = scenarios![
     an_eviction_does_not_outlast_its_term,
     a_silent_mount_delays_only_its_directories_and_only_once,
     a_mount_never_waits_for_its_own_leases,
+    a_mounted_directory_opens_at_once_without_a_notice,
     a_new_leader_honours_the_leases_of_a_silent_mount,
     leases_hide_no_change_while_mounts_hang_and_leaders_crash,
     healthy_mounts_delay_neither_a_writer_nor_a_failover,
