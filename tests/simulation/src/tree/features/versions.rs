@@ -184,10 +184,9 @@ async fn go_back(tree: &mut Tree) {
     let later = tree.site.versions("").await;
     for (file, draft) in versions.iter().filter(|(_, version)| version.is_draft) {
         let id = expected.0[file].id;
-        let is_write =
-            |Record {
-                 call, facts, before, ..
-             }: &Record| { facts.contains("write") && before.names(id).any(|name| *name == call.path) };
+        let is_write = |record: &Record| {
+            record.facts.contains("write") && record.before.names(id).any(|name| *name == record.call.path)
+        };
         let is_kept = later
             .iter()
             .any(|(path, kept)| path == file && kept.number == draft.number);
