@@ -103,6 +103,33 @@ fn a_change_of_content_clears_a_setuid_bit_that_the_mount_has_not_seen() {
 }
 
 #[test]
+fn only_a_member_of_its_group_keeps_the_setgid_bit_of_a_file_that_the_group_cannot_execute() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mount = Mount::start(&cluster, &["--allow-other"]);
+    let mut program = mount.program();
+    program.run("Path('source').write_bytes(b'abc'); source = open('source', O_RDONLY); Path('f').touch()");
+    program.run("f = open('f', O_WRONLY); log = open('f', O_WRONLY | O_APPEND)");
+    for change in [
+        "write(f, b'x')",
+        "write(log, b'x')",
+        "ftruncate(f, 2)",
+        "close(open('f', O_WRONLY | O_TRUNC))",
+        "posix_fallocate(f, 0, 9)",
+        "copy_file_range(source, f, 3, 0, 0)",
+        "fchown(f, 1234, -1)",
+    ] {
+        for (group, mode) in [(5000, 0o2666), (5001, 0o666)] {
+            program.run(&format!(
+                "fchown(f, 1234, 5000); fchmod(f, 0o2666); setegid({group}); seteuid(1234)"
+            ));
+            program.run(&format!("{change}; fsync(f); seteuid(0)"));
+            assert_eq!(cluster.stat("/f").unwrap().mode, mode, "{change} in the group {group}");
+        }
+    }
+}
+
+#[test]
 fn extended_attributes_and_what_is_refused() {
     needs!();
     let cluster = Cluster::borrowed();

@@ -148,7 +148,8 @@ impl Batch {
         let own = &mut self.attributes;
         if update.mode.is_some() {
             own.mode = update.mode;
-            own.changes.retain(|change| *change != AttributeChange::DropPrivileges);
+            own.changes
+                .retain(|change| !matches!(change, AttributeChange::DropPrivileges | AttributeChange::DropSetgid));
         }
         own.modified = update.modified.or(own.modified);
         own.accessed = update.accessed.or(own.accessed);

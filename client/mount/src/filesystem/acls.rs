@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use gabion_client::{AttributeChange, Metadata};
 use gabion_protocol::permissions::{
-    ACCESS_ACL, ACL_BYTES_MAX, Acl, DEFAULT_ACL, LINUX_ACCESS_ACL, LINUX_DEFAULT_ACL, Permissions, SETGID, SETUID,
+    ACCESS_ACL, ACL_BYTES_MAX, Acl, DEFAULT_ACL, LINUX_ACCESS_ACL, LINUX_DEFAULT_ACL, Permissions, SETGID,
 };
 
 use super::tables::Filesystem;
@@ -87,14 +87,15 @@ impl Filesystem {
         self.context.cache.acl_source(found.node).is_some_and(differs)
     }
 
-    /// Returns the mode that `node` must get when `caller` changes its owner or group, if the usual rule does not apply.
+    /// Returns what must be added to [`AttributeChange::DropPrivileges`] when `caller` changes the content or the owner of `found`.
     ///
     /// Linux clears the setgid bit of a file that its group cannot execute only if the caller is not in that group.
-    pub(crate) async fn mode_after_chown(&self, node: Node, caller: Caller) -> Option<u32> {
-        let found = self.context.cache.shown(node)?;
-        let (mode, (_, group)) = (self.mode_for_kernel(&found), self.context.owners.of(&found));
-        let is_in_question = mode & (SETGID | 0o010) == SETGID && !found.entry.is_directory();
-        (is_in_question && !owners::keeps_setgid(caller, group).await).then_some(mode & !(SETUID | SETGID))
+    pub(crate) async fn setgid_change(&self, found: &Metadata, caller: Caller) -> Option<AttributeChange> {
+        let is_in_question = self.mode_for_kernel(found) & (SETGID | 0o010) == SETGID
+            && !found.entry.is_directory()
+            && self.context.client.is_upgraded();
+        (is_in_question && !owners::keeps_setgid(caller, self.context.owners.of(found).1).await)
+            .then_some(AttributeChange::DropSetgid)
     }
 
     /// Sets an ACL for `caller`.

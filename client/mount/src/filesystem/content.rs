@@ -85,12 +85,18 @@ impl Filesystem {
     }
 
     /// Buffers an edit as soon as there is memory for it. An edit that the masters may refuse is stored immediately.
-    pub(crate) async fn edit(&self, handle: &Handle, edit: Edit, mut options: EditOptions) -> Result<()> {
+    pub(crate) async fn edit(
+        &self,
+        handle: &Handle,
+        edit: Edit,
+        mut options: EditOptions,
+        caller: Caller,
+    ) -> Result<()> {
         let users = [handle.user, options.writer.unwrap_or(handle.user)];
         let author = self.context.locks.admit_to_file(users, handle.file.node.ino()).await?;
         // The masters clear the bits with every append, so the kernel must not keep them.
         if options.drops_privileges || matches!(edit, Edit::Append(_)) {
-            self.drop_privileges(&handle.file, author).await?;
+            self.drop_privileges(&handle.file, author, caller).await?;
         }
         options.is_durable = options.is_durable || !self.may_buffer(handle, &edit).await;
         let mut waiting = pin!(Arc::clone(&self.context.write_memory).acquire_many_owned(edit.memory()));
@@ -104,9 +110,10 @@ impl Filesystem {
     }
 
     /// Clears setuid and setgid before an unprivileged user changes the content, if the file is known to have them.
-    pub(super) async fn drop_privileges(&self, file: &Arc<OpenFile>, author: Author) -> Result<()> {
-        let mut update = Update::default();
-        update.drop_privileges(&file.stat().metadata);
+    pub(super) async fn drop_privileges(&self, file: &Arc<OpenFile>, author: Author, caller: Caller) -> Result<()> {
+        let (mut update, known) = (Update::default(), file.stat().metadata);
+        update.drop_privileges(&known);
+        update.changes.extend(self.setgid_change(&known, caller).await);
         if update != Update::default() {
             self.update_after_edits(author, file.node, update).await?;
             self.context.kernel.drop_attributes(file.node);
@@ -154,7 +161,7 @@ impl Filesystem {
         range: Range<u64>,
         zeroes: bool,
         keeps_length: bool,
-        drops_privileges: bool,
+        caller: Caller,
     ) -> Result<()> {
         let Range { start, end } = range;
         let edit = match (zeroes, keeps_length) {
@@ -164,10 +171,10 @@ impl Filesystem {
             (true, true) => Edit::Allocate(Allocation::Punch { start, end }),
         };
         let options = EditOptions {
-            drops_privileges,
+            drops_privileges: caller.user != 0,
             is_durable: true,
             ..EditOptions::default()
         };
-        self.edit(handle, edit, options).await
+        self.edit(handle, edit, options, caller).await
     }
 }

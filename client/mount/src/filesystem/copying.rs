@@ -11,6 +11,7 @@ use gabion_protocol::messages::master::{EditAction, FileHandle, SharedRange};
 use super::tables::Filesystem;
 use crate::context::Change;
 use crate::file::Handle;
+use crate::kernel::callers::Caller;
 use crate::posix::attributes::Update;
 use crate::posix::errors::{Errno, Result, by_inode};
 
@@ -24,8 +25,8 @@ pub(crate) struct RangeCopy {
     pub(crate) source_offset: u64,
     pub(crate) offset: u64,
     pub(crate) length: u64,
-    /// The user who copies. That need not be the user who has opened the target.
-    pub(crate) user: u32,
+    /// The program that copies. Its user need not be the user who has opened the target.
+    pub(crate) caller: Caller,
 }
 
 impl Filesystem {
@@ -40,11 +41,11 @@ impl Filesystem {
         let author = self
             .context
             .locks
-            .admit_to_file([target.user, copy.user], target.file.node.ino())
+            .admit_to_file([target.user, copy.caller.user], target.file.node.ino())
             .await?;
         // The kernel does not say whether the caller may keep setuid and setgid.
-        if copy.user != 0 {
-            self.drop_privileges(&target.file, author).await?;
+        if copy.caller.user != 0 {
+            self.drop_privileges(&target.file, author, copy.caller).await?;
         }
         tokio::try_join!(source.file.flush(), target.sync())?;
         let from = &source.file.place;
@@ -58,7 +59,7 @@ impl Filesystem {
             offset: copy.offset,
             length: copy.length,
         }));
-        if copy.user != 0 {
+        if copy.caller.user != 0 {
             change.update = Update::dropping_privileges();
         }
         let sent = Instant::now();

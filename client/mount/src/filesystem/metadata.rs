@@ -168,7 +168,7 @@ impl Filesystem {
                 },
                 ..EditOptions::default()
             };
-            self.edit(handle, Edit::Truncate(length), options).await?;
+            self.edit(handle, Edit::Truncate(length), options, caller).await?;
             handle.sync().await?;
             if is_by_path {
                 handle.file.end_draft().await;

@@ -95,7 +95,7 @@ impl Filesystem {
             actor: Some(self.actor(caller).await),
             ..EditOptions::default()
         };
-        self.edit(handle, Edit::Truncate(0), options).await?;
+        self.edit(handle, Edit::Truncate(0), options, caller).await?;
         handle.sync().await
     }
 

@@ -90,6 +90,7 @@ impl Update {
             | AttributeChange::Create { .. }
             | AttributeChange::Replace { .. }
             | AttributeChange::Remove { .. }
+            | AttributeChange::DropSetgid
             | AttributeChange::InheritGroup
             | AttributeChange::Inherit { .. }
             | AttributeChange::Implicit

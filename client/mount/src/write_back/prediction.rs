@@ -163,6 +163,7 @@ impl Tree {
             | AttributeChange::Create { .. }
             | AttributeChange::Replace { .. }
             | AttributeChange::Remove { .. }
+            | AttributeChange::DropSetgid
             | AttributeChange::Inherit { .. }
             | AttributeChange::Implicit
             | AttributeChange::Times { .. }

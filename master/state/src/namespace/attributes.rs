@@ -36,6 +36,10 @@ pub(crate) fn change_of(
             return Ok(());
         }
     }
+    if changes.contains(&AttributeChange::DropSetgid) {
+        let mode = tx.require(&InodeKey(ino))?.mode & !SETGID;
+        names::set_mode_and_time(tx, ino, Some(mode), None)?;
+    }
     if changes.contains(&AttributeChange::Implicit) {
         arrival::make_implicit(tx, ino)?;
     }
@@ -126,6 +130,7 @@ fn apply(
         }
         // These need the inode, so the caller applies them.
         AttributeChange::DropPrivileges
+        | AttributeChange::DropSetgid
         | AttributeChange::InheritGroup
         | AttributeChange::Inherit { .. }
         | AttributeChange::Implicit

@@ -390,9 +390,13 @@ fn copy_rules<'a>(sources: &'a [FsPath], to: &'a FsPath) -> Rules<'a> {
 
 /// Returns whether the previous release does not know `change`.
 fn is_new(change: &AttributeChange) -> bool {
-    use AttributeChange::{Implicit, SettingsOf, Times, Versions};
+    use AttributeChange::{DropSetgid, Implicit, SettingsOf, Times, Versions};
     matches!(
         change,
-        Implicit | Times { .. } | SettingsOf(_) | Versions(VersionChange::EndDraft | VersionChange::Expiry(_))
+        DropSetgid
+            | Implicit
+            | Times { .. }
+            | SettingsOf(_)
+            | Versions(VersionChange::EndDraft | VersionChange::Expiry(_))
     )
 }

@@ -75,13 +75,16 @@ impl AsyncFilesystem for Requests {
             Some(_) => Some(context.owners.change(set.uid, set.gid).await.map_err(errno)?),
             None => None,
         };
-        let mode = match (set.mode, &owner) {
-            (None, Some(_)) => self.fs.mode_after_chown(Node(node.0), caller(request)).await,
-            (mode, _) => mode.map(|mode| mode.bits().into()),
-        };
+        let mut changes = Vec::from_iter(owner);
+        if !changes.is_empty()
+            && set.mode.is_none()
+            && let Some(shown) = context.cache.shown(Node(node.0))
+        {
+            changes.extend(self.fs.setgid_change(&shown, caller(request)).await);
+        }
         let update = Update {
-            mode,
-            changes: owner.into_iter().collect(),
+            mode: set.mode.map(|mode| mode.bits().into()),
+            changes,
             modified: set.mtime.map(storable),
             accessed: set.atime.map(storable),
         };
@@ -332,7 +335,7 @@ impl AsyncFilesystem for Requests {
             } else {
                 Edit::Write { offset, bytes }
             };
-            match killable(request, self.fs.edit(&handle, edit, options).boxed()).await {
+            match killable(request, self.fs.edit(&handle, edit, options, caller(request)).boxed()).await {
                 Ok(()) => written += length,
                 // The kernel would ignore a short count for pages that it writes back.
                 Err(_) if written > 0 && !how.contains(WriteFlags::FUSE_WRITE_CACHE) => break,
@@ -426,8 +429,8 @@ impl AsyncFilesystem for Requests {
         let zeroes = mode.intersects(FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_ZERO_RANGE);
         let keeps_length = mode.contains(FallocateFlags::FALLOC_FL_KEEP_SIZE);
         let handle = self.handle(handle)?;
-        let (range, drops_privileges) = (offset..offset + length, request.uid() != Some(0));
-        let allocating = self.fs.allocate(&handle, range, zeroes, keeps_length, drops_privileges);
+        let range = offset..offset + length;
+        let allocating = self.fs.allocate(&handle, range, zeroes, keeps_length, caller(request));
         self.serve(request, allocating).await
     }
 
@@ -449,7 +452,7 @@ impl AsyncFilesystem for Requests {
             source_offset,
             offset,
             length,
-            user: user(request),
+            caller: caller(request),
         };
         // This is not killable, or the copy could land after the program's locks have been released.
         let _waiting = self.timing.begin();

@@ -81,7 +81,7 @@ impl Credentials {
     }
 }
 
-/// Returns whether a file that belongs to `group` keeps its setgid bit when `caller` sets its ACL or its owner.
+/// Returns whether a file that belongs to `group` keeps its setgid bit when `caller` changes its ACL, its owner or its content.
 ///
 /// Linux clears the bit unless the program is in the file's group or is privileged. The kernel can tell a mount so, but `fuser`
 /// refuses such a request, so the mount must find out by itself.

@@ -102,6 +102,17 @@ fn dropping_privileges_keeps_the_other_bits() {
 }
 
 #[test]
+fn dropping_setgid_keeps_the_other_bits() {
+    let (mut world, file) = with_file(6);
+    let mut chmod = mutation(file, "/", EditAction::Update);
+    chmod.edit.options.attributes.mode = Some(0o3640);
+    world
+        .mutate(vec![chmod, changing(file, AttributeChange::DropSetgid)])
+        .unwrap();
+    assert_eq!(world.stat(file, "/").unwrap().entry.mode, 0o1640);
+}
+
+#[test]
 fn a_new_entry_inherits_the_group_only_from_a_setgid_directory() {
     let group = |name: &str| AttributeChange::Owner {
         owner: None,

@@ -103,6 +103,8 @@ pub enum AttributeChange {
     /// Gives the directory that the edit creates the quota and the policies of this directory in a snapshot. A quota that the
     /// snapshot exceeds is left out. This needs feature level 6.
     SettingsOf(FsPath),
+    /// Clears the setgid bit, even if the group may not execute the file. This needs feature level 6.
+    DropSetgid,
 }
 
 impl From<VersionChange> for AttributeChange {
