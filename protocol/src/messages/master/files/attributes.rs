@@ -41,8 +41,7 @@ pub enum AttributeChange {
         /// The name of the attribute.
         name: String,
     },
-    /// Sets an extended attribute, or fails with [`crate::ErrorCode::Exists`] if it has a value already. This and the following
-    /// changes need feature level 4.
+    /// Sets an extended attribute, or fails with [`crate::ErrorCode::Exists`] if it has a value already.
     Create {
         /// The name of the attribute, as for [`Self::Set`].
         name: String,

@@ -197,7 +197,7 @@ pub struct ChangeOptions {
     /// Attributes for what is at the place afterwards.
     pub attributes: AttributeUpdate,
     /// Whether a file that the change deletes or replaces stays, to be read and written by its inode, for
-    /// [`crate::limits::KEEP_OPEN_MS`]. It counts in no quota. From feature level 4 on, this also applies to a file that is moved
+    /// [`crate::limits::KEEP_OPEN_MS`]. It counts in no quota. This also applies to a file that is moved
     /// to the trash, which then gets a copy by reference. A file in more than [`crate::limits::COPY_EXTENTS_MAX`] extents is not kept.
     pub keep_open: bool,
     /// Whether a path is refused with [`crate::ErrorCode::NotDirectory`] where a symlink would be followed, so that

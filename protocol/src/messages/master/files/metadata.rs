@@ -18,9 +18,8 @@ use crate::permissions::{ACL_ATTRIBUTES, PastAccess};
 pub struct Metadata {
     /// The entry. Here the modification time of a directory follows the creates, removes and renames in it.
     pub entry: Entry,
-    /// Counts the changes of a file's content, from 0 on. Attributes, renames and compaction do not count. From feature
-    /// level 3 on the count wraps around to 1, so compare generations only for equality. Below that level it stops at its
-    /// maximum.
+    /// Counts the changes of a file's content, from 0 on. Attributes, renames and compaction do not count. The count
+    /// wraps around to 1, so compare generations only for equality.
     pub generation: u32,
     /// Time of the last change of content, attributes or name, milliseconds since 1970. It comes from the leader's wall
     /// clock, which may go back: versions say what is newer, times never do.
@@ -341,7 +340,7 @@ pub enum MetadataRead {
         /// The client's session, for which the tokens to read are signed.
         session: SessionId,
     },
-    /// What is at each name of the path, as [`Self::Stat`] would find it in the directory before. Since feature level 3.
+    /// What is at each name of the path, as [`Self::Stat`] would find it in the directory before.
     ///
     /// Answer: `Response::MetadataPage`, with an entry for each of the first names. It ends after an entry that is not a directory,
     /// or before a name that does not exist. If it ends early for any other reason, it has `more` set. Only an error at the first
