@@ -11,7 +11,7 @@ use super::scope::SnapshotScope;
 use super::{lookup, read};
 use crate::store::key::{
     self, AttributesKey, Body, Dentry, DentryKey, HistoryKey, Inode, InodeKey, Key, Kind, LastHolder, LastHolderKey,
-    LastPlace, LastState, LastStateKey, OldValue, Revision, TrashPathKey, Value as _,
+    LastPlace, LastState, LastStateKey, OldValue, Revision, SuccessorKey, TrashKey, TrashPathKey, Value as _,
 };
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::Tx;
@@ -20,6 +20,8 @@ use crate::store::tx::Tx;
 const FORMER_NAMES_MAX: usize = 4;
 /// A file that is renamed within this many milliseconds probably had a temporary name.
 const TEMPORARY_MS: u64 = 60_000;
+/// The most moves of a file that are followed from one of its earlier states, if it was saved as a new inode after each.
+const SUCCESSORS_MAX: usize = 16;
 /// The most encoded bytes of the guards above an inode. Larger ones count as unknown.
 pub(crate) const GUARDS_BYTES_MAX: usize = 16 << 10;
 /// The bits that let everybody list a directory and pass through it. A stored mode allows no more than its ACL does.
@@ -157,13 +159,23 @@ fn closed_from(
     Ok(None)
 }
 
-/// Records that `inode` is being renamed from `path`. A temporary name is not worth its space, unless earlier states have it too.
-pub(crate) fn rename(tx: &Tx<'_>, inode: &mut Inode, (path, to): (&FsPath, &FsPath)) -> Result<(), RowsError> {
+/// Records that the inode `ino` is being renamed from `path`. A temporary name is not worth its space, unless earlier states have it too.
+pub(crate) fn rename(
+    tx: &mut Tx<'_>,
+    (ino, inode): (Ino, &mut Inode),
+    (path, to): (&FsPath, &FsPath),
+) -> Result<(), RowsError> {
+    if !tx.is_upgraded() {
+        return Ok(());
+    }
+    let is_in_trash = !inode.is_directory()
+        && to.as_str().strip_suffix('~') != Some(path.as_str())
+        && succeed(tx, path, &LastHolder { ino, removed: None })?;
     let is_young = inode.placed.is_some_and(|placed| tx.now() < placed.plus(TEMPORARY_MS));
-    let has_past = inode.is_directory() || inode.stored_version().is_some() || !inode.former_names().is_empty();
+    let has_past =
+        is_in_trash || inode.is_directory() || inode.stored_version().is_some() || !inode.former_names().is_empty();
     // An editor moves `f` to `f~` before it saves.
-    let is_temporary = is_young && !has_past && !to.as_str().starts_with(path.as_str());
-    if !tx.is_upgraded() || is_temporary && !key::any(tx.rows(), &TrashPathKey::prefix(path.clone()))? {
+    if is_young && !has_past && !to.as_str().starts_with(path.as_str()) {
         return Ok(());
     }
     let names = &mut inode.trail.get_or_insert_default().former_names;
@@ -174,6 +186,81 @@ pub(crate) fn rename(tx: &Tx<'_>, inode: &mut Inode, (path, to): (&FsPath, &FsPa
     let (path, until) = (path.clone(), tx.moment().0);
     names.push(FormerName { path, until });
     Ok(())
+}
+
+/// Records that the inode `ino` is about to be removed from `path` permanently.
+pub(crate) fn destroy(tx: &mut Tx<'_>, ino: Ino, path: &FsPath) -> Result<(), RowsError> {
+    let inode = tx.require(&InodeKey(ino))?;
+    if tx.is_upgraded() && !inode.is_directory() {
+        let removed = Some(state_of(tx.rows(), ino, &inode)?);
+        succeed(tx, path, &LastHolder { ino, removed })?;
+    }
+    Ok(())
+}
+
+/// Records that `holder` leaves `path`, for the entries of the trash that may be its earlier states. Returns whether there are any.
+fn succeed(tx: &mut Tx<'_>, path: &FsPath, holder: &LastHolder) -> Result<bool, RowsError> {
+    // One search rules out both paths.
+    if !key::any(tx.rows(), &[TrashPathKey::ALL, path.as_str().as_bytes()].concat())? {
+        return Ok(false);
+    }
+    let mut is_in_trash = attach_successor(tx, path, None, holder)?;
+    if let Ok(backup) = FsPath::parse(&format!("{path}~")) {
+        is_in_trash |= attach_successor(tx, &backup, None, holder)?;
+    }
+    Ok(is_in_trash)
+}
+
+/// Gives the newest entry of the trash at `path` the successor `holder`, unless it has one. With `newer`, only the entries that are
+/// older than that one count. Returns whether there is an entry.
+fn attach_successor(
+    tx: &mut Tx<'_>,
+    path: &FsPath,
+    newer: Option<&TrashPathKey>,
+    holder: &LastHolder,
+) -> Result<bool, RowsError> {
+    let Some((entry, _)) = key::scan_after(tx.rows(), &TrashPathKey::prefix(path.clone()), newer, 1)?.pop() else {
+        return Ok(false);
+    };
+    let row = successor_key(&entry);
+    if tx.get(&row)?.is_none() {
+        tx.put(&row, holder);
+    }
+    Ok(true)
+}
+
+fn successor_key(entry: &TrashPathKey) -> SuccessorKey {
+    let (path, removed) = (entry.path.clone(), entry.removed.0);
+    SuccessorKey { path, removed }
+}
+
+/// Passes the successor of an `entry` that leaves the trash on to the next older one.
+pub(crate) fn forget(tx: &mut Tx<'_>, entry: &TrashPathKey) -> Result<(), RowsError> {
+    let row = successor_key(entry);
+    if let Some(holder) = tx.get(&row)? {
+        tx.delete(&row);
+        attach_successor(tx, &entry.path, Some(entry), &holder)?;
+    }
+    Ok(())
+}
+
+/// Returns the file that has taken the path of `ino` and left it again, if `ino` is in the trash. If that file is in the trash by now,
+/// its own successor follows.
+pub(crate) fn departed_successors(rows: &dyn Rows, mut ino: Ino) -> Result<Vec<LastHolder>, RowsError> {
+    let mut found = Vec::new();
+    while found.len() < SUCCESSORS_MAX
+        && let Some(record) = key::get(rows, &TrashKey(ino))?
+    {
+        let (path, removed) = (record.path, record.removed);
+        let end = key::prefix_end(&SuccessorKey::prefix(path.clone()));
+        let from = SuccessorKey { path, removed }.encode();
+        let Some((_, holder)) = key::scan::<SuccessorKey>(rows, &from, &end, 1)?.pop() else {
+            break;
+        };
+        ino = holder.ino;
+        found.push(holder);
+    }
+    Ok(found)
 }
 
 /// Returns the keys of one kind that the command deletes.

@@ -34,7 +34,7 @@ pub(crate) fn run(tx: &mut Tx<'_>, path: &FsPath, other: &FsPath) -> Result<Outc
         }
         trash_guards::note_move(tx, from, to)?;
         let (mut inode, weight) = names::unlink(tx, from, ino)?;
-        trail::rename(tx, &mut inode, (from, to))?;
+        trail::rename(tx, (ino, &mut inode), (from, to))?;
         tx.put(&InodeKey(ino), &inode);
         moves.push((ino, weight, from, to));
     }

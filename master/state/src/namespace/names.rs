@@ -140,7 +140,7 @@ pub(crate) fn rename(tx: &mut Tx<'_>, from: &FsPath, to: &FsPath, replace: bool)
         make_way(tx, source, target, to, replace)?;
     }
     let (mut inode, weight) = entries::detach(tx, from, source.ino)?;
-    trail::rename(tx, &mut inode, (from, to))?;
+    trail::rename(tx, (source.ino, &mut inode), (from, to))?;
     tx.hooks()
         .unnamed(tx, from, source.ino, &mut inode, Departure::Moved(Some(to)))?;
     if !weight.fits(to) {
@@ -213,6 +213,7 @@ pub(crate) fn set_mode_and_time(
 pub(crate) fn remove(tx: &mut Tx<'_>, path: &FsPath, recursive: bool) -> Result<Outcome, ApplyError> {
     let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Keep, Need::Name)?;
     let ino = removable(tx.rows(), path, recursive)?;
+    trail::destroy(tx, ino, path)?;
     let weight = destroy(tx, ino, path, AuditAction::Remove)?;
     Ok(Outcome::Removed {
         files: weight.files,

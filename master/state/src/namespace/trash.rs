@@ -20,7 +20,7 @@ pub(crate) use super::trash_rows::{path_key, terms, total};
 use super::trashed_trees::{self, Found};
 use super::{audit, entries, names, trash_guards, trash_rule, unlinked};
 use crate::access::paths::{self, Need};
-use crate::history::lookup;
+use crate::history::{lookup, trail};
 use crate::migrate::levels::{Added, predates};
 use crate::migrate::restore_cursors::Cursor;
 use crate::store::assertions::deduct;
@@ -323,7 +323,9 @@ pub(crate) fn forget(tx: &mut Tx<'_>, ino: Ino) -> Result<Option<(TrashRecord, W
     };
     let inode = tx.require(&InodeKey(ino))?;
     let weight = Weight::of(tx.rows(), ino, &inode)?;
-    tx.delete(&path_key(&kept));
+    let entry = path_key(&kept);
+    trail::forget(tx, &entry)?;
+    tx.delete(&entry);
     tx.delete(&TrashKey(ino));
     count(tx, weight, u64::wrapping_sub)?;
     Ok(Some((kept, weight)))

@@ -164,7 +164,9 @@ impl Sides {
             .is_some_and(|inode| inode.has_name() && !inode.is_old_version());
         let last_place = sides.add_present(rows, (subject, present), (None, place.inode.is_directory()))?;
         if !is_live && !place.inode.is_directory() {
-            for LastHolder { ino, removed } in successors(rows, place, last_place)? {
+            let mut holders = successors(rows, place, last_place)?;
+            holders.extend(trail::departed_successors(rows, place.ino)?);
+            for LastHolder { ino, removed } in holders {
                 if ino != subject {
                     sides.add_present(rows, (ino, lookup::inode_by_number(rows, ino)?), (removed, false))?;
                 }

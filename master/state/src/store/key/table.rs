@@ -93,6 +93,7 @@ macro_rules! value {
     (Compaction) => {};
     (KeptOpen) => {};
     (TrashRecord) => {};
+    (LastHolder) => {};
     (Mirror) => {};
     (Schedule) => {};
     ($value:ident) => {
@@ -617,6 +618,15 @@ table! {
         parent: Ino,
         /// The name.
         name: String,
+    } => LastHolder,
+
+    /// The files that have left a path without entering the trash. Each row belongs to the newest entry that the trash had then, and
+    /// also applies to the older ones of its path.
+    Successor = 123: SuccessorKey {
+        /// The path of the entry.
+        path: FsPath,
+        /// The revision of its removal.
+        removed: Revision,
     } => LastHolder,
 }
 

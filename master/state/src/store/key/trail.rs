@@ -38,7 +38,7 @@ pub struct LastState {
     pub place: Option<(Ino, String)>,
 }
 
-/// The last file that has left a name, at which a snapshot has an earlier file.
+/// The last file that has left a name, at which a snapshot or the trash has an earlier file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastHolder {
     /// The file.
@@ -46,3 +46,5 @@ pub struct LastHolder {
     /// Its state when it was removed from there; `None` if it has lived on under another name.
     pub removed: Option<LastState>,
 }
+
+impl super::Value for LastHolder {}

@@ -220,8 +220,7 @@ fn the_past_of_a_saved_file_stays_closed_whatever_becomes_of_the_new_inode() {
             world.set_access("/v/f", 0o600, "ann");
             world.act("/v/f", EditAction::MoveToTrash).unwrap();
         }
-        // The trash does not know where a file has gone that was never in it.
-        if !keeps_backup && (is_versioned || !is_moved) {
+        if !keeps_backup {
             let states = world.earlier("root", "/v/f").0;
             assert!(
                 states.len() > 2 && states.iter().all(|state| !allows(&state.metadata, "bob")),
@@ -233,6 +232,57 @@ fn the_past_of_a_saved_file_stays_closed_whatever_becomes_of_the_new_inode() {
             world.wait(2 * DAY_MS);
         }
         world.machine.check();
+    }
+}
+
+#[test]
+fn the_trash_follows_a_saved_file_that_has_left_its_path() {
+    let save = |world: &mut World, at: &str| {
+        world.put(at, b"x").unwrap();
+        world.set_access(at, 0o644, "ann");
+    };
+    let readers = |world: &World, ino| {
+        let place = read::inode(&world.machine.rows, ino).unwrap();
+        let filter = AttributeFilter::computed::<&str>(&[Computed::PastAccess], []);
+        let found = read::metadata::of_found(&world.machine.rows, "f", (&place, None), &filter).unwrap();
+        Vec::from_iter(USERS.into_iter().filter(|user| allows(&found, user)))
+    };
+    for (uses_backup, is_moved) in [(false, false), (false, true), (true, false), (true, true)] {
+        let (mut world, mut earlier, about) = (World::unversioned(), Vec::new(), (uses_backup, is_moved));
+        world.run(mkdir("/v/private")).unwrap();
+        world.set_access("/v/private", 0o700, "ann");
+        save(&mut world, "/v/f");
+        for _ in 0..2 {
+            earlier.push(world.ino("/v/f"));
+            if uses_backup {
+                world.run(rename("/v/f", "/v/f~", false)).unwrap();
+                world.act("/v/f~", EditAction::MoveToTrash).unwrap();
+            }
+            save(&mut world, "/v/f");
+        }
+        if is_moved {
+            world.run(rename("/v/f", "/v/g", false)).unwrap();
+            save(&mut world, "/v/g");
+            assert_eq!(readers(&world, earlier[0]), USERS, "{about:?}");
+            world.run(rename("/v/g", "/v/private/g", false)).unwrap();
+        } else {
+            world.set_access("/v/f", 0o600, "ann");
+            world.run(remove("/v/f", false)).unwrap();
+        }
+        save(&mut world, "/v/f");
+        while let Some(ino) = earlier.pop() {
+            assert_eq!(readers(&world, ino), ["ann"], "{about:?}");
+            let removed = key::require(&world.machine.rows, &key::TrashKey(ino))
+                .unwrap()
+                .removed
+                .0;
+            let entries = vec![gabion_protocol::messages::master::TrashId { ino, removed }];
+            world.run(ClientCommand::EmptyTrash { entries }).unwrap();
+        }
+        world.wait(2 * DAY_MS);
+        world.machine.check();
+        let left = key::scan_prefix::<key::SuccessorKey>(&world.machine.rows, key::SuccessorKey::ALL, 1).unwrap();
+        assert_eq!(left, [], "{about:?}");
     }
 }
 
