@@ -33,6 +33,12 @@ impl PastAccess {
         all(&self.entries, wanted) && all(&self.then, SEARCH) && all(&self.now, SEARCH)
     }
 
+    /// Returns whether no guard applies to a use that needs the `wanted` bits.
+    #[must_use]
+    pub fn is_open(&self, wanted: u32) -> bool {
+        (wanted == 0 || self.entries.is_empty()) && self.then.is_empty() && self.now.is_empty()
+    }
+
     /// Returns all guards.
     pub fn guards(&self) -> impl Iterator<Item = &Guard> {
         self.entries.iter().chain(&self.then).chain(&self.now)

@@ -17,8 +17,8 @@ fn a_snapshot_is_closed_to_those_who_cannot_read_its_files_now() {
     let cluster = Cluster::borrowed();
     let mount = Mount::start(&cluster, &["--allow-other"]);
     let script = r#"
-        mkdir -p h/ann/d h/ann/private; cd h; chmod 700 ann/private
-        for file in f moved removed hidden saved d/g private/p; do echo $file > ann/$file; done
+        mkdir -p h/ann/d h/ann/e h/ann/private; cd h; chmod 700 ann/private
+        for file in f moved removed hidden saved d/g e/h private/p; do echo $file > ann/$file; done
         ln -s g ann/d/link; gabion xattr set /h/ann/f user.note secret; chown -Rh 54321:54000 ann
         gabion snapshot create /h@s; S=.snapshot/s/ann
         [ "$(readers cat $S/f $S/d/link)" = "$all" ]; [ "$(readers readlink $S/d/link)" = "$all" ]
@@ -31,6 +31,8 @@ fn a_snapshot_is_closed_to_those_who_cannot_read_its_files_now() {
 
         chmod 711 ann/d; [ "$(readers ls $S/d)" = ann ]; [ "$(readers cat $S/d/g)" = "$all" ]
         chmod 700 ann/d; [ "$(readers cat $S/d/g)" = ann ]; [ "$(readers readlink $S/d/link)" = ann ]
+        names="import os; os.listxattr('$S/d/g')"; [ "$(readers /usr/bin/python3 -Ic "$names")" = ann ]
+        chmod 700 ann/e; ls -l $S/e; [ "$(readers stat $S/e/h)" = ann ]; [ "$(readers stat $S/e)" = "$all" ]
         mv ann/moved ann/d; [ "$(readers cat $S/moved)" = ann ]
         chmod 755 ann/private; [ "$(readers cat $S/private/p)" = ann ]
 

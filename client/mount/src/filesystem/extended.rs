@@ -56,6 +56,7 @@ impl Filesystem {
 
     pub(crate) async fn xattr_names(&self, node: Node, caller: Caller) -> Result<impl Iterator<Item = String> + use<>> {
         let found = self.with_attributes(node, AttributeFilter::All, caller).await?;
+        self.check_past(&found, 0, caller).await?;
         let acls = self.acl_names(&found);
         let names = found.attributes.extended.into_iter().map(|(name, _)| name);
         Ok(names.filter(|name| is_shown_by_mounts(name)).chain(acls))

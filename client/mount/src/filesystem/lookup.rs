@@ -63,10 +63,7 @@ impl Filesystem {
         let asked = Instant::now();
         match self.find(place).await {
             Ok(metadata) => {
-                // The kernel caches the target of a symlink for all users, but looks its name up for each.
-                if metadata.entry.target().is_some() {
-                    self.check_past(&metadata, 0, caller).await?;
-                }
+                self.check_past(&metadata, 0, caller).await?;
                 Ok(self.found(directory, place, metadata, asked).await)
             }
             Err(errno) => Err(Box::pin(self.fail_lookup((directory, name), caller, errno)).await),
@@ -124,7 +121,9 @@ impl Filesystem {
         // A snapshot may be replaced by another of the same name. Its files notice that when they are opened, but only for one of
         // their names.
         let has_links = !metadata.entry.is_directory() && metadata.posix.is_some_and(|posix| posix.links > 1);
-        let keeps_name = place.is_in_snapshot() && metadata.entry.target().is_none() && !has_links;
+        // The kernel caches attributes and the target of a symlink for all users, so only a lookup can keep some of them out.
+        let is_for_all = metadata.entry.target().is_none() && metadata.past.as_ref().is_none_or(|past| past.is_open(0));
+        let keeps_name = place.is_in_snapshot() && is_for_all && !has_links;
         let mut stat = self.learn(node, metadata, asked);
         if keeps_name {
             stat.name_lifetime = self.context.cache.time_left(Some(asked));

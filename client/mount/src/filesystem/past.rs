@@ -14,7 +14,7 @@ impl Filesystem {
     /// Fails with `EACCES` if `found` is in a snapshot, and the present permissions do not give `caller` the `wanted` bits.
     pub(crate) async fn check_past(&self, found: &Metadata, wanted: u32, caller: Caller) -> Result<()> {
         let past = found.past.as_deref();
-        let Some(past) = past.filter(|past| caller.user != 0 && past.guards().next().is_some()) else {
+        let Some(past) = past.filter(|past| caller.user != 0 && !past.is_open(wanted)) else {
             return Ok(());
         };
         let check = async {
