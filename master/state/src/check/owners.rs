@@ -23,7 +23,11 @@ impl Loaded {
         let is_file_upload = is(|inode| matches!(&inode.body, Body::Upload(upload) if !upload.is_chunk_pool()));
         let is_unlinked = |ino: Ino| self.unlinked.contains_key(&ino) || self.is_kept_with_names(ino);
         let is_deleted = |ino: Ino| (self.trash.contains_key(&ino) || is_unlinked(ino)) && !self.has(&TrashKey(ino));
-        require(&[Kind::WriteLease, Kind::Fragmented], "a file", &is_file);
+        require(
+            &[Kind::WriteLease, Kind::Fragmented, Kind::Truncation],
+            "a file",
+            &is_file,
+        );
         require(
             &[Kind::Quota, Kind::ErasurePolicy, Kind::StoragePolicy],
             "a directory",

@@ -22,7 +22,7 @@ use crate::access::inodes;
 use crate::chunks;
 use crate::history::lookup;
 use crate::migrate::levels::Added;
-use crate::namespace::{arrival, names, permissions, totals, trash_rule};
+use crate::namespace::{arrival, names, permissions, totals, trash_rule, trash_truncation};
 use crate::store::hooks::WHOLE_FILE;
 use crate::store::key::{self, Body, ChunkKey, Content, Extent, ExtentKey, InodeKey, Key as _, Phase};
 use crate::store::reply::{Outcome, Refusal};
@@ -238,8 +238,10 @@ fn truncate(tx: &mut Tx<'_>, file: Ino, asked: u64, wall_ms: i64) -> Result<Outc
         return Err(Refusal::FileTooLong.into());
     }
     let content = names::reachable(tx, file)?;
+    let Some(is_copied) = trash_truncation::prepare(tx, (file, &content), asked)? else {
+        return Ok(Outcome::Truncated { length: content.length });
+    };
     // A file that one command can copy is also cut in one, because each further step would leave another version.
-    let is_copied = trash_rule::before_write(tx, file, &[(asked, u64::MAX)])?;
     let limit = if is_copied { VERSION_EXTENTS_MAX } else { BATCH_ROWS_MAX };
     let length = match asked < content.length && !is_copied {
         true => shortened(tx.rows(), file, asked, content.length)?,
@@ -255,6 +257,9 @@ fn truncate(tx: &mut Tx<'_>, file: Ino, asked: u64, wall_ms: i64) -> Result<Outc
         content.length = length;
         content.extents = content.extents + cleared.added - cleared.removed;
     })?;
+    if length == 0 {
+        tx.remove(&key::TruncationKey(file))?;
+    }
     Ok(Outcome::Truncated { length })
 }
 
@@ -263,6 +268,7 @@ pub(crate) fn refill(tx: &mut Tx<'_>, file: Ino, source: Ino) -> Result<(), Appl
     write_leases::check(tx, file, None)?;
     let (old, former) = (names::reachable(tx, file)?, tx.require(&InodeKey(source))?);
     let new = former.file().ok_or(Refusal::FileGone { file: source })?;
+    at_most(new.extents as usize, VERSION_EXTENTS_MAX)?;
     trash_rule::before_write(tx, file, &[WHOLE_FILE])?;
     let cleared = clear_at_most(tx, file, 0, old.length, VERSION_EXTENTS_MAX)?;
     let (since, mut stored) = (tx.moment(), 0);

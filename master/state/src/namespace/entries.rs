@@ -235,9 +235,11 @@ pub(crate) fn duplicate(tx: &mut Tx<'_>, ino: Ino, inode: &Inode, path: &FsPath)
     }
     let lives_on = tx.is_upgraded() && !unlinked::is_kept_open(tx.rows(), ino, tx.now())?;
     trail::copy(tx, (lives_on.then_some(ino), inode), path, &mut copy)?;
-    for (row, extent) in key::scan_prefix::<ExtentKey>(tx.rows(), &ExtentKey::prefix(ino), usize::MAX)? {
-        chunks::add_reference(tx, extent.chunk)?;
-        tx.put(&ExtentKey::at(number, row.offset), &Extent { since, ..extent });
+    if inode.file().is_none_or(|file| file.extents > 0) {
+        for (row, extent) in key::scan_prefix::<ExtentKey>(tx.rows(), &ExtentKey::prefix(ino), usize::MAX)? {
+            chunks::add_reference(tx, extent.chunk)?;
+            tx.put(&ExtentKey::at(number, row.offset), &Extent { since, ..extent });
+        }
     }
     let attributes = tx.get(&AttributesKey(ino))?.map(Attributes::without_hidden);
     if let Some(attributes) = attributes.filter(|attributes| !attributes.is_empty()) {

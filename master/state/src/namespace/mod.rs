@@ -15,6 +15,7 @@
 //! | `displacement` | directories whose mirror or schedule no longer covers their former path |
 //! | `trash` | removals that can be undone |
 //! | `trash_rule`, `trash_guards` | what goes to the trash; who may get around it |
+//! | `trash_truncation` | copying a large file to the trash in steps, before it is truncated |
 //! | [`trash_space`] | giving entries up when space is lacking |
 //! | `trashed_trees`, `removed_directories` | the entries inside a directory in the trash; the permissions of removed directories |
 //! | [`unlinked`], `reclaim` | removed files that clients may still read; deleting them in bounded steps |
@@ -46,5 +47,6 @@ pub(crate) mod trash_guards;
 pub(crate) mod trash_rows;
 pub(crate) mod trash_rule;
 pub mod trash_space;
+pub(crate) mod trash_truncation;
 pub(super) mod trashed_trees;
 pub mod unlinked;

@@ -74,6 +74,7 @@ pub(crate) fn reclaim_due(tx: &mut Tx<'_>, swept: &mut StateTime, limit: usize) 
 fn delete_file(tx: &mut Tx<'_>, ino: Ino) -> Result<(), RowsError> {
     tx.remove(&WriteLeaseKey(ino))?;
     tx.remove(&FragmentedKey(ino))?;
+    tx.remove(&key::TruncationKey(ino))?;
     tx.remove(&AttributesKey(ino))?;
     tx.delete(&InodeKey(ino));
     Ok(())

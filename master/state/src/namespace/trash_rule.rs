@@ -106,30 +106,55 @@ pub(crate) fn before_write(tx: &mut Tx<'_>, file: Ino, replaced: &[(u64, u64)]) 
     if tx.hooks().before_write(tx, file, replaced)? {
         return Ok(true);
     }
-    let Some(cause) = cause_of_write(tx, file, replaced)? else {
+    let Some((path, cause)) = wanted_copy(tx, file, replaced)? else {
         return Ok(false);
+    };
+    let inode = tx.require(&InodeKey(file))?;
+    match can_copy(tx, &inode) {
+        true => copy_content(tx, (&path, cause), (file, &inode)).map(|_| true),
+        false if tx.command.is_mirror_round() => Ok(false),
+        false => Err(Refusal::TooLargeForTrash.into()),
+    }
+}
+
+/// Returns the path and the cause under which the trash wants a copy of `file` before a write that replaces these ranges.
+pub(super) fn wanted_copy(
+    tx: &Tx<'_>,
+    file: Ino,
+    replaced: &[(u64, u64)],
+) -> Result<Option<(FsPath, TrashCause)>, RowsError> {
+    let Some(cause) = cause_of_write(tx, file, replaced)? else {
+        return Ok(None);
     };
     let inode = tx.require(&InodeKey(file))?;
     let length = inode.file().map_or(0, |content| content.length);
     if trash_rows::terms(tx.rows())?.keep_ms == 0 || !replaced.iter().any(|(from, to)| *from < length.min(*to)) {
-        return Ok(false);
+        return Ok(None);
     }
-    let Some(path) = &lookup::parsed_path_of(tx.rows(), file)? else {
-        return Ok(false);
+    let Some(path) = lookup::parsed_path_of(tx.rows(), file)? else {
+        return Ok(None);
     };
     // The key need not manage the other names of a hard link.
-    let is_waived = is_waived(tx, path)? && (!inode.has_several_names() || tx.rows().rights().is_none());
-    if is_waived || cause == TrashCause::Overwritten && !trash_guards::needs_copy(tx, path, (file, &inode))? {
-        return Ok(false);
+    let is_waived = is_waived(tx, &path)? && (!inode.has_several_names() || tx.rows().rights().is_none());
+    if is_waived || cause == TrashCause::Overwritten && !trash_guards::needs_copy(tx, &path, (file, &inode))? {
+        return Ok(None);
     }
-    match can_copy(tx, &inode) {
-        true => {}
-        false if tx.command.is_mirror_round() => return Ok(false),
-        false => return Err(Refusal::TooLargeForTrash.into()),
-    }
-    let directory = directory_of(tx, path, &inode)?;
-    insert_copy(tx, Departed { path, directory, cause }, (file, &inode), wall_ms(tx))?;
-    Ok(true)
+    Ok(Some((path, cause)))
+}
+
+/// Puts a copy of a file that keeps its `path` into the trash, and returns the number of the copy.
+pub(super) fn copy_content(
+    tx: &mut Tx<'_>,
+    (path, cause): (&FsPath, TrashCause),
+    (file, inode): (Ino, &Inode),
+) -> Result<Ino, ApplyError> {
+    let directory = directory_of(tx, path, inode)?;
+    Ok(insert_copy(
+        tx,
+        Departed { path, directory, cause },
+        (file, inode),
+        wall_ms(tx),
+    )?)
 }
 
 /// Returns the cause under which the trash may want a copy before a write that replaces these ranges.
@@ -170,7 +195,7 @@ fn extents_max(tx: &Tx<'_>) -> u64 {
     }
 }
 
-fn can_copy(tx: &Tx<'_>, inode: &Inode) -> bool {
+pub(super) fn can_copy(tx: &Tx<'_>, inode: &Inode) -> bool {
     inode.file().is_none_or(|file| file.extents <= extents_max(tx))
 }
 

@@ -628,6 +628,9 @@ table! {
         /// The revision of its removal.
         removed: Revision,
     } => LastHolder,
+
+    /// The files that are being truncated to nothing in steps. The row of an abandoned truncation stays until the next one.
+    Truncation = 124: TruncationKey(Ino) => Truncation,
 }
 
 /// Returns why a row does not decode as one with the key type `K`.

@@ -61,6 +61,15 @@ pub struct TrashGuard {
     pub restored: Option<(StateTime, Revision)>,
 }
 
+/// The truncation of a file that is too large for one command to copy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Truncation {
+    /// The copy in the trash, while it is incomplete.
+    pub unfinished_copy: Option<Ino>,
+    /// The state time at which it counts as abandoned, unless another step follows.
+    pub until: StateTime,
+}
+
 /// An inode that was removed from the path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TrashPath {

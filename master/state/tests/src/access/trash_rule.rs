@@ -247,6 +247,9 @@ fn the_new_forms_keep_their_bytes() {
         ),
         (78, 63)
     );
+    let (unfinished_copy, until) = (Some(Ino(2)), StateTime(3));
+    assert_eq!(key::Truncation { unfinished_copy, until }.encode(), [1, 1, 2, 3]);
+    assert_eq!(key::TruncationKey(Ino(2)).encode(), [124, 0, 0, 0, 0, 0, 0, 0, 2]);
     assert_eq!(key::TrashLosses::default().encode(), [1, 0]);
     let fields = CommandFields::default()
         .actors(vec![Actor { uid: 5, process: 6 }])

@@ -327,3 +327,44 @@ fn a_copy_neither_has_nor_needs_room_for_old_versions() {
     let keys = keys.unwrap().keys.into_iter().map(|listed| listed.key);
     assert_eq!(Vec::from_iter(keys), [".versions/plain", "v/f"]);
 }
+
+#[test]
+fn a_file_beyond_that_limit_is_truncated_in_steps_and_the_trash_keeps_it() {
+    use gabion_protocol::messages::master::{Change, FileChange};
+
+    let mut world = World::new();
+    world.reach(6);
+    world.compose_largest_copy("/large");
+    world.put("/f", b"first").unwrap();
+    let (large, file) = (world.ino("/large"), world.ino("/f"));
+    // There is a hole before each of these ranges.
+    for number in 0..=VERSION_EXTENTS_MAX as u64 / 1000 {
+        world
+            .act("/f", posix::share(large, 0, 10 + 1001 * number, 1000))
+            .unwrap();
+    }
+    let (content, mut lengths) = (world.read(&path("/f")), Vec::new());
+    while lengths.last() != Some(&0) {
+        let (lease, what) = (None, Change::Truncate { length: 0 });
+        let outcome = world.run(ClientCommand::ChangeFile(FileChange { file, lease, what }));
+        let Ok(Outcome::Truncated { length }) = outcome else {
+            panic!("{outcome:?}")
+        };
+        lengths.push(length);
+        if lengths.len() == 2 {
+            assert!(
+                world.read(&path("/f")) == content,
+                "the file was cut before it was copied"
+            );
+            world.machine.check();
+        }
+    }
+    world.machine.check();
+    assert_eq!(key::get(&world.machine.rows, &key::TruncationKey(file)).unwrap(), None);
+    let trash = read::trash_below(&world.machine.rows, &path("/f"), None, 9).unwrap();
+    assert_eq!(trash.entries.len(), 1);
+    let what = gabion_protocol::messages::master::TrashRef::Ino(trash.entries[0].id.ino);
+    let to = Some(path("/back"));
+    world.run(ClientCommand::Restore { what, to }).unwrap();
+    assert!(world.read(&path("/back")) == content, "the copy differs");
+}

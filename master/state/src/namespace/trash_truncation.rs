@@ -1,0 +1,96 @@
+//! Keeps the content of a file that is truncated to nothing, but has more extents than one command may copy.
+//!
+//! A client repeats a truncation until the file has the new length. The first commands leave the file alone, and extend a copy in the
+//! trash. The others cut the file. Wherever that stops, the file or the copy is whole, and the other one is a beginning of it.
+
+use gabion_protocol::ids::Ino;
+use gabion_protocol::limits::COPY_EXTENTS_MAX;
+
+use super::totals::Weight;
+use super::{trash_rows, trash_rule};
+use crate::chunks;
+use crate::history::lookup;
+use crate::store::hooks::WHOLE_FILE;
+use crate::store::key::{
+    self, Body, Content, Extent, ExtentKey, Inode, InodeKey, Key as _, TrashKey, Truncation, TruncationKey,
+};
+use crate::store::rows::RowsError;
+use crate::store::tx::{ApplyError, Tx};
+
+/// A truncation is abandoned if no step follows for this many milliseconds **[format]**.
+const PAUSE_MS_MAX: u64 = 60_000;
+
+/// Runs before `file`, which has this `content`, is cut to `length`. Returns `None` if it must not be cut yet, and otherwise whether
+/// this command has copied all of it.
+pub(crate) fn prepare(
+    tx: &mut Tx<'_>,
+    (file, content): (Ino, &Content),
+    length: u64,
+) -> Result<Option<bool>, ApplyError> {
+    let begun = tx.get(&TruncationKey(file))?.filter(|begun| begun.until > tx.now());
+    if length > 0 || begun.is_none() && trash_rule::can_copy(tx, &tx.require(&InodeKey(file))?) {
+        return trash_rule::before_write(tx, file, &[(length, u64::MAX)]).map(Some);
+    }
+    if tx.hooks().before_write(tx, file, &[WHOLE_FILE])? {
+        return Ok(Some(true));
+    }
+    let Some((path, cause)) = trash_rule::wanted_copy(tx, file, &[WHOLE_FILE])? else {
+        return Ok(Some(false));
+    };
+    let mut unfinished_copy = match begun {
+        Some(begun) => begun.unfinished_copy,
+        None => {
+            let empty = Inode {
+                body: Body::File(Content::empty(content.replicas, content.chunk_bytes)),
+                ..tx.require(&InodeKey(file))?
+            };
+            Some(trash_rule::copy_content(tx, (&path, cause), (file, &empty))?)
+        }
+    };
+    if let Some(copy) = unfinished_copy {
+        // It may have left the trash meanwhile.
+        let record = tx.get(&TrashKey(copy))?;
+        let is_wanted = record.is_some_and(|record| record.deadline > tx.now() && record.is_content_of(file));
+        if !is_wanted || extend(tx, (file, content), copy)? {
+            unfinished_copy = None;
+        }
+    }
+    let until = tx.now().plus(PAUSE_MS_MAX);
+    tx.put(&TruncationKey(file), &Truncation { unfinished_copy, until });
+    Ok(unfinished_copy.is_none().then_some(false))
+}
+
+/// Appends the next extents of `file` to its `copy`, and returns whether that is complete.
+fn extend(tx: &mut Tx<'_>, (file, content): (Ino, &Content), copy: Ino) -> Result<bool, RowsError> {
+    let (mut inode, since) = (tx.require(&InodeKey(copy))?, tx.moment());
+    let is_unchanged = inode.generation == tx.require(&InodeKey(file))?.generation;
+    trash_rows::count(tx, Weight::of_file(&inode), u64::wrapping_sub)?;
+    let Body::File(kept) = &mut inode.body else {
+        return Err(key::corrupt(&InodeKey(copy).encode(), "expected a file"));
+    };
+    let (start, all) = (ExtentKey::at(file, kept.length), ExtentKey::prefix(file));
+    let mut extents = key::scan::<ExtentKey>(tx.rows(), &start.encode(), &key::prefix_end(&all), COPY_EXTENTS_MAX + 1)?;
+    let next = extents.get(COPY_EXTENTS_MAX).map(|(row, _)| row.offset);
+    extents.truncate(COPY_EXTENTS_MAX);
+    // Compaction or a write may have moved the boundary at which the last step ended.
+    if kept.length > 0
+        && let Some((row, extent)) = lookup::extent_before(tx.rows(), file, None, kept.length)?
+        && row.offset + extent.length > kept.length
+    {
+        let skip = kept.length - row.offset;
+        extents.push((start, extent.part(skip, extent.length - skip, since)));
+    }
+    let end = next.unwrap_or(content.length.max(kept.length));
+    kept.holes += end - kept.length;
+    for (row, extent) in extents {
+        chunks::add_reference(tx, extent.chunk)?;
+        kept.extents += 1;
+        kept.holes -= extent.length;
+        tx.put(&ExtentKey::at(copy, row.offset), &Extent { since, ..extent });
+    }
+    (kept.length, kept.crc) = (end, content.crc.filter(|_| next.is_none() && is_unchanged));
+    inode.since = since;
+    tx.put(&InodeKey(copy), &inode);
+    trash_rows::count(tx, Weight::of_file(&inode), u64::wrapping_add)?;
+    Ok(next.is_none())
+}
