@@ -20,7 +20,7 @@ use crate::store::reply::Refusal;
 use crate::store::rows::RowsError;
 use crate::store::tx::{ApplyError, Tx};
 
-/// A mirror cannot tell a target that a file was truncated. A write counts as such if it replaces this many bytes at the start.
+/// A mirror cannot tell a target that a file was truncated. A write counts as such if it replaces this many bytes at the start, or all.
 const REWRITTEN_BYTES_MIN: u64 = 1 << 20;
 
 /// Returns whether the trash is responsible for `ino` when that loses the name `path`.
@@ -163,9 +163,9 @@ fn cause_of_write(tx: &Tx<'_>, file: Ino, replaced: &[(u64, u64)]) -> Result<Opt
         return Ok(None);
     }
     if tx.command.is_mirror_round() {
-        let is_rewritten = replaced
-            .iter()
-            .any(|(from, to)| *from == 0 && *to >= REWRITTEN_BYTES_MIN);
+        let length = tx.require(&InodeKey(file))?.file().map_or(0, |content| content.length);
+        let extend = |end: u64, (from, to): &(u64, u64)| if *from <= end { end.max(*to) } else { end };
+        let is_rewritten = replaced.iter().fold(0, extend) >= length.min(REWRITTEN_BYTES_MIN);
         // A mirror clears a file with many extents in steps. Only the first of those finds the old content.
         let is_first = is_rewritten && tx.get(&ExtentKey::at(file, 0))?.is_some();
         return Ok(is_first.then_some(TrashCause::Truncated));

@@ -391,3 +391,22 @@ fn the_trash_of_a_target_gets_what_a_round_removes_under_its_former_path() {
     assert_eq!(found, [("/m/d", Removed), ("/m/d/f", Removed), ("/m/g", Replaced)]);
     assert_eq!((entries[0].id.ino, origin(1).directory), (directory, directory));
 }
+
+#[test]
+fn the_trash_of_a_target_gets_a_file_that_was_rewritten_in_several_ranges() {
+    let (mut source, mut target) = pair_at(6);
+    put(&mut source, "/m/f", b"old content");
+    target.follow(&mut source);
+    let kept = |target: &World| {
+        let page = read::trash_below(&target.machine.rows, &path("/m/f"), None, 9).unwrap();
+        Vec::from_iter(page.entries.iter().map(|entry| entry.entry.length))
+    };
+    source.write_at("/m/f", 0, b"O").unwrap();
+    target.follow(&mut source);
+    assert_eq!(kept(&target), [0u64; 0]);
+    source.edit_at("/m/f", truncate(0)).unwrap();
+    source.write_at("/m/f", 0, b"a").unwrap();
+    source.write_at("/m/f", 20, b"b").unwrap();
+    target.follow(&mut source);
+    assert_eq!(kept(&target), [11]);
+}
