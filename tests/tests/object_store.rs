@@ -184,6 +184,7 @@ fn writers_do_not_notice_that_others_remove_their_empty_directories() {
             for _ in 0..15 {
                 store.put(&from, vec![0; writer * 100_000].into()).await.unwrap();
                 store.rename_if_not_exists(&from, &to).await.unwrap();
+                store.put(&to, "replacement".into()).await.unwrap();
                 store.delete(&to).await.unwrap();
             }
         }))

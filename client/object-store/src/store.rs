@@ -55,6 +55,7 @@ pub struct GabionStore {
     pub(crate) without_symlinks: Client,
     pub(crate) root: FsPath,
     uses_trash: bool,
+    runtime: tokio::runtime::Handle,
 }
 
 impl GabionStore {
@@ -73,13 +74,18 @@ impl GabionStore {
             client,
             root,
             uses_trash: true,
+            runtime: tokio::runtime::Handle::current(),
         })
     }
 
-    /// Sets whether deleted objects go to the trash, which is the default, or are deleted for good.
+    /// Sets whether deleted and replaced objects go to the trash, which is the default, or are deleted for good.
     #[must_use]
-    pub fn with_trash(self, uses_trash: bool) -> Self {
-        Self { uses_trash, ..self }
+    pub fn with_trash(mut self, uses_trash: bool) -> Self {
+        if uses_trash != self.uses_trash {
+            let _inside = self.runtime.enter();
+            (self.client, self.uses_trash) = (self.client.with_trash(uses_trash), uses_trash);
+        }
+        self
     }
 
     /// Returns the namespace without its symlinks, which could lead out of the store.

@@ -25,6 +25,17 @@ pub struct Trashed {
 }
 
 impl Client {
+    /// Returns a client for which the trash keeps what it replaces or truncates, or does not. Bypassing it needs the `manage` right.
+    ///
+    /// The new client has its own session and its own bandwidth limit, so create it once and clone it.
+    ///
+    /// # Panics
+    /// Outside a Tokio runtime.
+    #[must_use]
+    pub fn with_trash(&self, uses_trash: bool) -> Self {
+        Self::run(self.state.with_trash(uses_trash))
+    }
+
     /// Moves the file, symlink or empty directory at `path` to the trash, from where [`Client::restore`] brings it
     /// back. If the cluster keeps no trash, it is deleted for good.
     ///

@@ -208,6 +208,20 @@ impl Masters {
         )
     }
 
+    /// Returns the same masters with new sessions, whose commands use the trash or bypass it. The connections are shared.
+    pub(crate) fn with_trash(&self, uses_trash: bool) -> Arc<Self> {
+        let fleet = self.fleet.lock().clone();
+        Self::with(
+            fleet,
+            Arc::clone(&self.check),
+            Arc::clone(&self.leases),
+            self.dialer.clone(),
+            self.wait,
+            self.holder,
+            (self.refuses_symlinks, self.umask, !uses_trash),
+        )
+    }
+
     /// Returns the same masters with new connections and sessions, and with the timeout `wait`.
     pub(crate) fn with_own_connections(&self, wait: Duration) -> Arc<Self> {
         let mut fleet = self.fleet.lock().clone();

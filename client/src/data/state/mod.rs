@@ -92,6 +92,11 @@ impl ClientState {
         self.derive(self.masters.without_symlinks(), Arc::clone(&self.memory))
     }
 
+    /// Creates the state of another client whose commands use the trash or bypass it. It shares the memory limit with this one.
+    pub(crate) fn with_trash(&self, uses_trash: bool) -> Self {
+        self.derive(self.masters.with_trash(uses_trash), Arc::clone(&self.memory))
+    }
+
     fn derive(&self, masters: Arc<Masters>, memory: Arc<Memory>) -> Self {
         Self::with(
             self.config.clone(),
