@@ -2,13 +2,14 @@
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_client::procedures::Control;
 use gabion_client::procedures::restore::{self, Choice, Options, Removals, Restore, Source};
+use gabion_client::versions::VersionChange;
 use gabion_client::{
-    AttributeChange, AttributeFilter, ChangeOptions, Client, Error, ErrorCode, FsPath, Ino, Precondition, QuotaChange,
-    QuotaLimits,
+    AttributeChange, AttributeFilter, ChangeOptions, Client, CopyOptions, Error, ErrorCode, FsPath, Ino, Precondition,
+    QuotaChange, QuotaLimits,
 };
 use gabion_protocol::messages::master::{Allocation, Computed, Edit, EditAction, FileTime, SpecialFile};
 use gabion_tests::cluster::fs_path;
@@ -312,4 +313,51 @@ fn a_large_renamed_directory_comes_back_in_one_step() {
         (cluster.names("/d"), cluster.names("/d/a/b")),
         (vec!["a".to_owned()], vec!["c".to_owned()])
     );
+}
+
+/// Creates the directory `top` with one file that has the names `a`, `b` and `c`.
+async fn linked_tree(client: &Client, top: &str) {
+    client.create_dir_all(&fs_path(top)).await.unwrap();
+    let [first, others @ ..] = ["a", "b", "c"].map(|name| fs_path(&format!("{top}/{name}")));
+    client
+        .put_if(&first, vec![1_u8; 9], Precondition::Absent)
+        .await
+        .unwrap();
+    let file = client.stat(&first).await.unwrap().ino;
+    for path in others {
+        edit(client, path, EditAction::HardLink { file }, ChangeOptions::default())
+            .await
+            .unwrap();
+    }
+}
+
+/// Returns how many names and how many inodes the directory `top` has.
+async fn names_and_inodes(client: &Client, top: &str) -> (usize, usize) {
+    let entries = client.list_all(&fs_path(top)).await.unwrap();
+    (
+        entries.len(),
+        BTreeSet::from_iter(entries.iter().map(|entry| entry.ino)).len(),
+    )
+}
+
+#[test]
+fn a_copy_keeps_hard_links_even_in_a_versioned_directory() {
+    let cluster = Cluster::plan().masters(1).start();
+    let run_all = async {
+        let client = operator(&cluster).await;
+        linked_tree(&client, "/d").await;
+        client.create_dir(&fs_path("/v")).await.unwrap();
+        edit(&client, fs_path("/v"), EditAction::Update, VersionChange::Enable.into())
+            .await
+            .unwrap();
+        for to in ["/e", "/v/e"] {
+            client
+                .copy_tree(&fs_path("/d"), &fs_path(to), CopyOptions::default())
+                .await
+                .unwrap();
+            assert_eq!(names_and_inodes(&client, to).await, (3, 1), "{to}");
+        }
+    };
+    cluster.runtime().block_on(Box::pin(run_all));
+    cluster.assert_clean();
 }

@@ -1,10 +1,14 @@
 //! Copies and removes trees file by file. The masters demand that in a versioned directory, because each file gets a version.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use futures_util::future::{BoxFuture, FutureExt as _, try_join_all};
 use gabion_protocol::limits::LIST_PAGE_MAX;
-use gabion_protocol::messages::master::{EditAction, VersionInfo};
+use gabion_protocol::messages::master::{Computed, EditAction, VersionInfo};
 use gabion_protocol::process::wall_ms;
 use gabion_protocol::{ErrorCode, FsPath, Ino};
+use tokio::sync::{Mutex, OnceCell};
 
 use crate::api::client::Disposal;
 use crate::base::error::Context as _;
@@ -16,6 +20,9 @@ use crate::{
 
 /// The number of files that are processed concurrently.
 const AT_ONCE: u32 = 64;
+
+/// For each original with hard links, the copy that its first name has got.
+type FirstCopies = Mutex<BTreeMap<Ino, Arc<OnceCell<Ino>>>>;
 
 impl Client {
     /// Removes the entries of `directory`, and then the directory itself. It removes nothing if it could not finish.
@@ -123,43 +130,68 @@ impl Client {
             self.create_dir_all(&above).await?;
         }
         let ((source, entry), to) = (self.resolve(source).await?, self.resolve_parent(to).await?);
-        verbatim(
-            self.without_symlinks()
-                .copy_entry(&source, entry, &to, options.keep_time),
-        )
-        .await?;
+        let (client, copies) = (self.without_symlinks(), FirstCopies::default());
+        verbatim(client.copy_name(&source, entry, &to, (options.keep_time, &copies))).await?;
         self.stat(&to).await
     }
 
-    fn copy_entry<'a>(
+    /// Copies the `entry` at `source`, or links `to` to the copy that another of its names has got.
+    fn copy_name<'a>(
         &'a self,
         source: &'a FsPath,
         entry: Entry,
         to: &'a FsPath,
-        keep_time: bool,
+        (keep_time, copies): (bool, &'a FirstCopies),
     ) -> BoxFuture<'a, Result<(), Error>> {
         async move {
-            match &entry.kind {
-                EntryKind::File => drop(
-                    self.copy(std::slice::from_ref(source), to, CopyOptions::default())
-                        .await?,
-                ),
-                EntryKind::Link { target } => drop(self.link(target, to, LinkOptions::default()).await?),
-                EntryKind::Directory => {
-                    self.create_dir_with(to, DirOptions::default().mode(entry.mode)).await?;
-                    let copy = |entry: Entry| async move {
-                        let (source, to) = (source.join(&entry.name)?, to.join(&entry.name)?);
-                        self.copy_entry(&source, entry, &to, keep_time).await
-                    };
-                    self.for_entries(source, copy, drop).await?;
-                }
+            let filter = AttributeFilter::computed::<&str>(&[Computed::Ordinary, Computed::Posix], []);
+            let found = self.at(Ino::ROOT).stat(source, filter).await?;
+            let first = match !entry.is_directory() && found.posix.is_some_and(|posix| posix.links > 1) {
+                true => Arc::clone(copies.lock().await.entry(entry.ino).or_default()),
+                false => Arc::default(),
+            };
+            let mut is_first = false;
+            let copy = || {
+                is_first = true;
+                self.copy_entry((source, &entry), found.attributes, to, (keep_time, copies))
+            };
+            let file = *first.get_or_try_init(copy).await?;
+            if !is_first {
+                let linked = self.send_edit(to, EditAction::HardLink { file }, ChangeOptions::default());
+                linked.await.context(|| format!("cannot link {to}"))?;
             }
-            let mut options = ChangeOptions::default();
-            options.attributes.changes = setting(self.attributes(source).await?);
-            options.attributes.modified_ms = keep_time.then_some(entry.modified_ms);
-            self.at(Ino::ROOT).update(to, options).await.map(drop)
+            Ok(())
         }
         .boxed()
+    }
+
+    /// Creates the copy of `entry` with all that it holds, and returns its inode.
+    async fn copy_entry(
+        &self,
+        (source, entry): (&FsPath, &Entry),
+        attributes: Attributes,
+        to: &FsPath,
+        (keep_time, copies): (bool, &FirstCopies),
+    ) -> Result<Ino, Error> {
+        match &entry.kind {
+            EntryKind::File => drop(
+                self.copy(std::slice::from_ref(source), to, CopyOptions::default())
+                    .await?,
+            ),
+            EntryKind::Link { target } => drop(self.link(target, to, LinkOptions::default()).await?),
+            EntryKind::Directory => {
+                self.create_dir_with(to, DirOptions::default().mode(entry.mode)).await?;
+                let copy = |entry: Entry| async move {
+                    let (source, to) = (source.join(&entry.name)?, to.join(&entry.name)?);
+                    self.copy_name(&source, entry, &to, (keep_time, copies)).await
+                };
+                self.for_entries(source, copy, drop).await?;
+            }
+        }
+        let mut options = ChangeOptions::default();
+        options.attributes.changes = setting(attributes);
+        options.attributes.modified_ms = keep_time.then_some(entry.modified_ms);
+        Ok(self.at(Ino::ROOT).update(to, options).await?.entry.ino)
     }
 
     /// Follows all symlinks in `path`, except one at its end.

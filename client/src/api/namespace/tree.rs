@@ -28,6 +28,7 @@ pub struct TreeCopier {
 impl Client {
     /// Copies the directory `source` with all it holds to `to`, as it is at this moment, and returns the new
     /// directory's entry. Files share the chunks of the originals, and later changes to one do not show in the other.
+    /// Hard links within the tree lead to one file in the copy too.
     ///
     /// A copy into a [versioned](crate::versions) directory is made file by file, so it is not atomic. A copy of such a
     /// directory is not versioned, and it has no old versions.

@@ -5,7 +5,7 @@ use gabion_protocol::ids::StateTime;
 use crate::chunks;
 use crate::cluster::sessions;
 use crate::features::replication::{conditions, inventory};
-use crate::files::upload_end;
+use crate::files::{tree_copies, upload_end};
 use crate::history::prune;
 use crate::migrate::levels::Added;
 use crate::namespace::{link_credits, reclaim, removed_directories, unlinked};
@@ -32,6 +32,7 @@ pub(crate) fn tick(tx: &mut Tx<'_>, advance_ms: u64) -> Result<Outcome, RowsErro
         reclaim(tx, &mut swept.trash)?,
         removed_directories::expire(tx, TICK_ROWS_MAX)?,
         link_credits::recount_due(tx)?,
+        tree_copies::forget_links(tx, TICK_ROWS_MAX)?,
         prune::in_tick(tx, TICK_ROWS_MAX)?,
         may_delete && chunks::drop_garbage(tx, &mut swept.garbage, TICK_ROWS_MAX)?,
         conditions::advance_removals(tx, TICK_ROWS_MAX)?,

@@ -6,12 +6,14 @@
 //! reference. A copy cannot be resumed: a revision kept for a client that may never come back would hold on to all that
 //! changes meanwhile, and starting again moves no bytes.
 //!
+//! Names that lead to one file in the source lead to one new file in the copy.
+//!
 //! Invariants: a copy in progress has a snapshot reference; what is built has no name until it is complete; a directory's
 //! total is that of the original from the beginning, so that a step writes no more than what it copies. Old versions
 //! are subtracted when the copy reaches and skips them.
 
 use gabion_protocol::ids::{Ino, SessionId, UploadGeneration};
-use gabion_protocol::limits::{BATCH_ROWS_MAX, COPY_EXTENTS_MAX};
+use gabion_protocol::limits::{BATCH_ROWS_MAX, COPY_EXTENTS_MAX, HARD_LINKS_MAX};
 use gabion_protocol::messages::master::{SizeHint, TreeCopy as Step, TreeProgress, UploadOptions, VERSIONS_DIRECTORY};
 use gabion_protocol::path::FsPath;
 
@@ -26,11 +28,12 @@ use crate::migrate::levels::Added;
 use crate::namespace::snapshots::{self, Place, ResolvedEntry};
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::namespace::totals::{self, Weight};
-use crate::namespace::{names, quotas, targets, unlinked};
+use crate::namespace::{link_credits, names, quotas, reclaim, targets, unlinked};
 use crate::store::hooks::Intent;
 use crate::store::key::{
-    self, Attributes, AttributesKey, Body, Content, Dentry, DentryKey, Extent, ExtentKey, Frame, HistoryKey, Inode,
-    InodeKey, Key, Parent, PartFile, Revision, SnapshotRef, Total, TotalKey, TreeCopy, TreeCopyKey,
+    self, Attributes, AttributesKey, Body, Content, CopiedLink, CopiedLinkKey, Dentry, DentryKey, Extent, ExtentKey,
+    Frame, HistoryKey, Inode, InodeKey, Key, Parent, PartFile, Revision, SnapshotRef, Total, TotalKey, TreeCopy,
+    TreeCopyKey,
 };
 use crate::store::reply::{Outcome, Refusal, VersionRefusal};
 use crate::store::rows::RowsError;
@@ -110,6 +113,8 @@ fn begin(
             entries = entries.saturating_sub(archive.files + archive.directories + 1);
         }
     }
+    // A quota counts a file with hard links once, but only a source that has a quota knows how much that saves.
+    length = length.saturating_sub(link_credits::of(tx.rows(), original.ino)?);
     quotas::open(tx, copy, &upload, SizeHint::Whole { length }, entries)?;
     uploads::insert_upload(tx, copy, options.mode, upload, Vec::new())?;
     let mut row = TreeCopy {
@@ -182,7 +187,7 @@ fn go_on(tx: &mut Tx<'_>, owner: Owner, limit: usize, wall_ms: i64) -> Result<Ou
         if let Some(part) = row.part.take() {
             row.part = go_on_with_file(tx, part, row.pin.moment, &mut left)?;
         } else if !row.todo.is_empty() {
-            go_on_with_directory(tx, &mut row, &mut left, wall_ms)?;
+            go_on_with_directory(tx, copy, &mut row, &mut left, wall_ms)?;
         } else {
             break;
         }
@@ -215,7 +220,13 @@ fn go_on(tx: &mut Tx<'_>, owner: Owner, limit: usize, wall_ms: i64) -> Result<Ou
 
 /// Copies a page of entries of the last directory in `todo`. Directories among them are created, and their own entries
 /// are copied next.
-fn go_on_with_directory(tx: &mut Tx<'_>, row: &mut TreeCopy, left: &mut Left, wall_ms: i64) -> Result<(), RowsError> {
+fn go_on_with_directory(
+    tx: &mut Tx<'_>,
+    copy: Ino,
+    row: &mut TreeCopy,
+    left: &mut Left,
+    wall_ms: i64,
+) -> Result<(), RowsError> {
     let Some(mut frame) = row.todo.pop() else {
         return Ok(());
     };
@@ -247,8 +258,24 @@ fn go_on_with_directory(tx: &mut Tx<'_>, row: &mut TreeCopy, left: &mut Left, wa
             name: name.clone(),
             since,
         };
-        let ino = copy_inode(tx, row, &original, parent, wall_ms)?;
-        copy_attributes(tx, original.ino, ino, row.pin.moment, left.attributes_have_past)?;
+        let source = original.ino;
+        let link = (original.inode.has_several_names() && tx.is_upgraded()).then_some(CopiedLinkKey { copy, source });
+        let ino = if let Some((ino, mut inode)) = earlier_copy(tx, link.as_ref())? {
+            row.bytes = row.bytes.saturating_add(Weight::of_file(&inode).bytes);
+            left.extents = left
+                .extents
+                .saturating_sub(inode.posix.other_names.len() / reclaim::NAMES_PER_ROW);
+            inode.add_name(parent);
+            tx.put(&InodeKey(ino), &Inode { since, ..inode });
+            ino
+        } else {
+            let ino = copy_inode(tx, row, &original, parent, wall_ms)?;
+            copy_attributes(tx, source, ino, row.pin.moment, left.attributes_have_past)?;
+            if let Some(link) = &link {
+                tx.put(link, &CopiedLink(ino));
+            }
+            ino
+        };
         if let Some(part) = row.part {
             row.part = go_on_with_file(tx, part, row.pin.moment, left)?;
         }
@@ -264,6 +291,15 @@ fn go_on_with_directory(tx: &mut Tx<'_>, row: &mut TreeCopy, left: &mut Left, wa
         row.todo.insert(waiting, frame);
     }
     Ok(())
+}
+
+/// Returns the copy that another name of a file has led to, if that can have one more name.
+fn earlier_copy(tx: &Tx<'_>, link: Option<&CopiedLinkKey>) -> Result<Option<(Ino, Inode)>, RowsError> {
+    let Some(CopiedLink(ino)) = link.map(|link| tx.get(link)).transpose()?.flatten() else {
+        return Ok(None);
+    };
+    let inode = tx.require(&InodeKey(ino))?;
+    Ok((inode.names().count() < HARD_LINKS_MAX).then_some((ino, inode)))
 }
 
 /// Creates the copy of a file, directory or symlink and returns its number. Its bytes are counted in `row`, and its
@@ -312,7 +348,6 @@ fn copy_inode(
             ));
         }
     }
-    // Each name of a file with hard links becomes a separate file.
     let mut copy = Inode::new(body, original.inode.mode, wall_ms, tx.moment());
     copy.posix.special = original.inode.posix.special;
     if row.keep_times {
@@ -367,6 +402,22 @@ fn go_on_with_file(
 fn forget(tx: &mut Tx<'_>, copy: Ino, pin: SnapshotRef) -> Result<(), RowsError> {
     tx.delete(&TreeCopyKey(copy));
     pins::remove(tx, pin, Origin::Copy)
+}
+
+/// Deletes at most `limit` rows about the hard links of copies that have ended. Returns whether more may be left.
+pub(crate) fn forget_links(tx: &mut Tx<'_>, limit: usize) -> Result<bool, RowsError> {
+    let (mut from, end) = (CopiedLinkKey::ALL.to_vec(), key::prefix_end(CopiedLinkKey::ALL));
+    while let Some((CopiedLinkKey { copy, .. }, _)) = key::scan::<CopiedLinkKey>(tx.rows(), &from, &end, 1)?.pop() {
+        let prefix = CopiedLinkKey::prefix(copy);
+        if tx.get(&TreeCopyKey(copy))?.is_none() {
+            for (row, _) in key::scan_prefix::<CopiedLinkKey>(tx.rows(), &prefix, limit)? {
+                tx.delete(&row);
+            }
+            return Ok(true);
+        }
+        from = key::prefix_end(&prefix);
+    }
+    Ok(false)
 }
 
 /// Gives up a copy that never got its name: what was built of it is reclaimed.

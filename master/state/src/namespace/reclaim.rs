@@ -21,7 +21,7 @@ use crate::store::rows::RowsError;
 use crate::store::tx::Tx;
 
 /// An inode with this many hard links costs about as much to store as one more row.
-const NAMES_PER_ROW: usize = 16;
+pub(crate) const NAMES_PER_ROW: usize = 16;
 
 /// Reclaims inodes that are due, by about `limit` rows. Returns whether more are due.
 pub(crate) fn reclaim_due(tx: &mut Tx<'_>, swept: &mut StateTime, limit: usize) -> Result<bool, RowsError> {

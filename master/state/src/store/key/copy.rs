@@ -37,6 +37,10 @@ pub struct Frame {
     pub last: String,
 }
 
+/// The inode that gets the further names of an original with hard links.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopiedLink(pub Ino);
+
 /// A file whose extents are being copied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartFile {

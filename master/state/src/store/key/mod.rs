@@ -50,7 +50,7 @@ pub use access::{
 pub use attributes::Attributes;
 pub use chunk::{Chunk, Phase, Replica, ReplicaState};
 pub use compaction::{Compaction, Fragmented, Gathered, InputExtent};
-pub use copy::{FileCopy, Frame, PartFile, TreeCopy};
+pub use copy::{CopiedLink, FileCopy, Frame, PartFile, TreeCopy};
 pub use deadline::{Deadline, Now};
 pub use erasure::{ChunkRole, ErasurePolicy, Stripe, StripeState};
 pub use extent::Extent;

@@ -601,6 +601,14 @@ table! {
         directory: Ino,
     } => Recount,
 
+    /// The files with hard links that copies of directories have reached. Ticks delete these rows once their copy has ended.
+    CopiedLink = 113: CopiedLinkKey {
+        /// The upload that keeps the lease of the directory's copy.
+        copy: Ino,
+        /// The original file or symlink.
+        source: Ino,
+    } => CopiedLink,
+
     /// The last states of deleted inodes. These keys occur only inside those of [`Kind::History`].
     LastState = 120: LastStateKey(Ino) => LastState,
 

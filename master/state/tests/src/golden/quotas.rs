@@ -5,7 +5,8 @@ use gabion_protocol::messages::master::{QuotaChange, QuotaLimits, SizeHint, Tree
 
 use super::*;
 use gabion_state::key::{
-    Frame, PartFile, Quota, QuotaKey, QuotasInUse, QuotasInUseKey, Reservation, ReservationKey, TreeCopy, TreeCopyKey,
+    CopiedLink, CopiedLinkKey, Frame, PartFile, Quota, QuotaKey, QuotasInUse, QuotasInUseKey, Reservation,
+    ReservationKey, TreeCopy, TreeCopyKey,
 };
 
 pub(super) fn all(golden: &mut Golden) {
@@ -150,6 +151,8 @@ fn the_credits_for_hard_links_keep_their_bytes() {
     );
     let (stage, path) = (Recount::ARRIVAL, vec![(Ino(3), "a".to_owned())]);
     golden.row("recount", &RecountKey { stage, directory }, &Recount { path });
+    let (copy, source) = (Ino(3), Ino(5));
+    golden.row("copied", &CopiedLinkKey { copy, source }, &CopiedLink(Ino(7)));
     let expected = [
         "key.credit 6e0000000000000002",
         "value.credit 01ac0201",
@@ -157,6 +160,8 @@ fn the_credits_for_hard_links_keep_their_bytes() {
         "value.file 010102ac02",
         "key.recount 70020000000000000002",
         "value.recount 0101030161",
+        "key.copied 7100000000000000030000000000000005",
+        "value.copied 0107",
     ];
     assert_eq!(Vec::from_iter(golden.0.lines()), expected);
 }

@@ -1,7 +1,7 @@
 //! Large trees with hard links move among quotas, while ticks recount them. A quota must never count less than its files, and
 //! must count exactly those once the ticks are done.
 
-use gabion_protocol::messages::master::{QuotaChange, QuotaLimits};
+use gabion_protocol::messages::master::{QuotaChange, QuotaLimits, TreeCopy};
 
 use super::*;
 use crate::random::Random;
@@ -41,7 +41,10 @@ impl World {
 
     /// Returns the paths, inodes and lengths of the files below `top` that are not empty.
     fn filled_files(&self, top: &str) -> Vec<(String, Ino, u64)> {
-        let (mut found, mut unseen) = (Vec::new(), vec![read::stat(&self.machine.rows, &path(top)).unwrap().ino]);
+        let (mut found, mut unseen) = (
+            Vec::new(),
+            vec![read::stat(&self.machine.rows, &path(top)).unwrap().ino],
+        );
         let mut paths = BTreeMap::from([(unseen[0], top.trim_end_matches('/').to_owned())]);
         while let Some(directory) = unseen.pop() {
             let prefix = key::DentryKey::prefix(directory);
@@ -88,7 +91,9 @@ fn a_quota_never_counts_too_little_and_ends_up_exact() {
     for seed in 0..u64::from(scaled(24)) {
         let (mut world, mut random) = (start.fork(), Random(seed));
         for step in 0..150 {
-            let trees = PLACES.iter().flat_map(|at| ["x", "y", "w", "v"].map(|tree| format!("{at}/{tree}")));
+            let trees = PLACES
+                .iter()
+                .flat_map(|at| ["x", "y", "w", "v"].map(|tree| format!("{at}/{tree}")));
             let trees = Vec::from_iter(trees.filter(|at| world.stat(ROOT, at).is_some()));
             let Some(tree) = random.pick(trees.iter()) else { break };
             let (place, part) = (random.pick(PLACES).unwrap(), ["a", "z"][random.below(2)]);
@@ -104,17 +109,27 @@ fn a_quota_never_counts_too_little_and_ends_up_exact() {
                 (11..=13, _) => drop(world.run(rename(tree, &format!("{place}/{}", &tree[tree.len() - 1..]), false))),
                 (14, _) => drop(world.run(rename(&format!("{tree}/{part}"), &free, false))),
                 (15, _) if random.one_in(4) => drop(world.run(remove(tree, true))),
-                (15, _) => drop((world.run(discard(tree)), world.machine.tick(0), world.run(restore(tree, None)))),
+                (15, _) => drop((
+                    world.run(discard(tree)),
+                    world.machine.tick(0),
+                    world.run(restore(tree, None)),
+                )),
                 (16, _) => world.change_quota(place, random.one_in(2).then_some(1 << 40)),
                 (17, _) => {
                     world.machine.settle();
                     let uses = world.uses();
-                    assert!(uses.iter().all(|(used, expected)| used == expected), "{seed}, {step}: {uses:?}");
+                    assert!(
+                        uses.iter().all(|(used, expected)| used == expected),
+                        "{seed}, {step}: {uses:?}"
+                    );
                 }
                 _ => drop(world.machine.tick(0)),
             }
             let uses = world.uses();
-            assert!(uses.iter().all(|(used, expected)| used >= expected), "{seed}, {step}: {uses:?}");
+            assert!(
+                uses.iter().all(|(used, expected)| used >= expected),
+                "{seed}, {step}: {uses:?}"
+            );
             inexact += usize::from(uses.iter().any(|(used, expected)| used > expected));
         }
         world.machine.check();
@@ -132,7 +147,10 @@ fn a_large_tree_that_fits_only_with_its_links_returns_from_the_trash() {
     world.change_quota("/q", Some(15));
     let file = world.small_file("/q/tree/z/f");
     world.add_link(file, "/q/tree/z/g").unwrap();
-    assert_eq!(read::growth_left(&world.machine.rows, &path("/q/tree/z/f"), false).unwrap(), Some(5));
+    assert_eq!(
+        read::growth_left(&world.machine.rows, &path("/q/tree/z/f"), false).unwrap(),
+        Some(5)
+    );
     world.run(discard("/q/tree")).unwrap();
     world.machine.settle();
     assert_eq!(world.used("/q"), 0);
@@ -149,8 +167,75 @@ fn links_from_before_the_upgrade_count_once_after_it() {
     world.add_link(file, "/q/z/g").unwrap();
     world.machine.settle();
     assert_eq!(world.used("/q"), 20);
-    world.machine.apply(&Command::SetLevel { level: LEVEL_KNOWN }).0.unwrap();
+    world
+        .machine
+        .apply(&Command::SetLevel { level: LEVEL_KNOWN })
+        .0
+        .unwrap();
     world.machine.settle();
     assert_eq!(world.used("/q"), 10);
     world.machine.check();
+}
+
+#[test]
+fn a_copy_of_a_tree_keeps_its_hard_links_and_fits_the_same_quota() {
+    let mut world = World::at_level(LEVEL_KNOWN);
+    for at in ["/d", "/d/sub", "/q"] {
+        world.mutate(vec![mutation(ROOT, at, create_directory())]).unwrap();
+    }
+    let file = world.small_file("/d/a");
+    for at in ["/d/b", "/d/sub/c", "/outside"] {
+        world.add_link(file, at).unwrap();
+    }
+    world.change_quota("/d", Some(10));
+    world.change_quota("/q", Some(10));
+    let has_rows = |world: &World| {
+        let rows = key::scan_prefix::<key::CopiedLinkKey>(&world.machine.rows, key::CopiedLinkKey::ALL, 1);
+        !rows.unwrap().is_empty()
+    };
+    // The first copy is given up after two names.
+    for steps in [2, usize::MAX] {
+        let mut step = TreeCopy::Begin {
+            source: path("/d"),
+            to: path("/q/e"),
+            parents: false,
+            keep_times: true,
+        };
+        for done in 0.. {
+            let Ok(Outcome::TreeCopied(progress)) = world.run(ClientCommand::CopyTree(step)) else {
+                panic!("step {done} was refused")
+            };
+            let (copy, generation, limit) = (progress.copy, progress.generation, 1);
+            world.machine.settle();
+            world.machine.check();
+            if progress.entry.is_some() {
+                assert_eq!((progress.files, progress.bytes), (3, 30));
+                break;
+            }
+            if done == steps {
+                assert!(has_rows(&world));
+                world
+                    .run(ClientCommand::AbortUpload {
+                        upload: copy,
+                        generation,
+                    })
+                    .unwrap();
+                break;
+            }
+            step = TreeCopy::GoOn {
+                copy,
+                generation,
+                limit,
+            };
+        }
+        world.machine.settle();
+        world.machine.check();
+        assert!(!has_rows(&world));
+    }
+    let copies = ["/q/e/a", "/q/e/b", "/q/e/sub/c"].map(|at| world.stat(ROOT, at).unwrap().entry.ino);
+    assert!(copies[0] != file && copies == [copies[0]; 3], "{copies:?}");
+    assert_eq!(
+        (world.posix("/q/e/a").links, world.posix("/d/a").links, world.used("/q")),
+        (3, 4, 10)
+    );
 }
