@@ -171,17 +171,12 @@ impl Restore {
                     .changes
                     .push(AttributeChange::RequireInode(moved.entry.ino));
                 let (from_base, from, replace) = (Ino::ROOT, from.clone(), false);
-                return self
-                    .edit(
-                        path,
-                        EditAction::Rename {
-                            from_base,
-                            from,
-                            replace,
-                        },
-                        options,
-                    )
-                    .await;
+                let action = EditAction::Rename {
+                    from_base,
+                    from,
+                    replace,
+                };
+                return self.edit(path, action, options).await;
             }
             (Act::Finish, Some(wanted), ..) => return self.finish(step, wanted).await.map(|()| None),
             (_, Some(wanted), ..) => wanted,
@@ -190,41 +185,34 @@ impl Restore {
             }
             (_, None, ..) => return client.at(Ino::ROOT).move_to_trash(path, options).await.map(|()| None),
         };
-        let original = if let Origin::Trash(_, Some(original)) = step.origin {
-            Some(original.ino)
-        } else {
-            None
-        };
+        let hard_link = |file| self.edit(path, EditAction::HardLink { file }, options.clone());
         match &step.link {
-            // The masters link the original themselves, and take its copy out of the trash.
-            Some(Link::Restored(other)) if Some(self.inode(other)?) == original => {}
             Some(Link::Restored(other)) => {
-                return self
-                    .edit(
-                        path,
-                        EditAction::HardLink {
-                            file: self.inode(other)?,
-                        },
-                        options,
-                    )
-                    .await;
+                let file = self.inode(other)?;
+                // The masters link the original themselves, and take its copy out of the trash.
+                if !matches!(step.origin, Origin::Trash(_, Some(original)) if original.ino == file) {
+                    return hard_link(file).await;
+                }
             }
-            Some(Link::Live(file)) => match self
-                .edit(path, EditAction::HardLink { file: *file }, options.clone())
-                .await
-            {
+            Some(Link::Live(file)) => match hard_link(*file).await {
                 Err(error) if matches!(error.code(), ErrorCode::NotFound | ErrorCode::WrongRole) => {}
                 linked => return linked,
             },
             None => {}
         }
+        self.describe(step, wanted, &mut options);
+        self.install(step, wanted, options).await
+    }
+
+    /// Adds the changes that give the entry of `step` the permissions, the attributes and the times of `wanted`.
+    fn describe(&self, step: &Step, wanted: &Metadata, options: &mut ChangeOptions) {
         let is_moved = matches!(step.origin, Origin::Trash(..));
         let (update, none) = (&mut options.attributes, Attributes::default());
         if !is_moved || step.original.is_some() {
             let before = if is_moved {
                 step.original.as_deref()
             } else {
-                present.filter(|_| step.act == Act::Change)
+                step.present.as_deref().filter(|_| step.act == Act::Change)
             };
             update.mode = wanted.entry.target().is_none().then_some(wanted.entry.mode);
             update.changes.extend(attribute_changes(
@@ -235,7 +223,7 @@ impl Restore {
         if !is_moved && !wanted.entry.is_directory() {
             self.set_times(update, wanted);
         }
-        if *path == self.target {
+        if step.path == self.target {
             let extra = self.extra.clone();
             (update.mode, update.modified_ms) = (
                 extra.attributes.mode.or(update.mode),
@@ -247,6 +235,11 @@ impl Restore {
             update.changes.extend(extra.attributes.changes);
             options.precondition = extra.precondition.or(options.precondition);
         }
+    }
+
+    /// Puts `wanted` at the path of `step`.
+    async fn install(&self, step: &Step, wanted: &Metadata, mut options: ChangeOptions) -> Result<Option<Ino>, Error> {
+        let (client, path, present) = (&self.client, &step.path, step.present.as_deref());
         let action = match (&step.origin, wanted.entry.target()) {
             _ if step.act == Act::Change => EditAction::Update,
             (Origin::Trash(what, _), _) => {

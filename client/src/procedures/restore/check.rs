@@ -108,13 +108,7 @@ async fn distinct_bytes(of: &Comparison<'_>, directory: Ino) -> Result<u64, Erro
 
 /// Returns the nearest directory above `path` that exists now.
 fn existing_parent(of: &Comparison<'_>, path: &FsPath) -> Ino {
-    let existing = |above| {
-        of.pairs
-            .get(&above)
-            .filter(|pair| pair.is_same && !pair.is_arriving)?
-            .present
-            .as_ref()
-    };
+    let existing = |above| of.pairs.get(&above).filter(|pair| !pair.is_arriving)?.kept();
     above(path)
         .find_map(existing)
         .map_or(Ino::ROOT, |found| found.entry.ino)
@@ -231,10 +225,7 @@ fn check_account(of: &Comparison<'_>, steps: &[Step], account: &Account) -> Resu
         .filter(|(path, _)| changed.contains(*path) && of.target.holds(path))
     {
         let old = pair.old.as_ref().filter(|old| old.origin != Origin::Unknown);
-        let sides = old
-            .map(|old| &old.found)
-            .into_iter()
-            .chain(pair.present.as_ref().filter(|_| pair.is_same));
+        let sides = old.map(|old| &old.found).into_iter().chain(pair.kept());
         let allows = |found: &Metadata| {
             let wanted = if found.entry.is_directory() {
                 READ | SEARCH
@@ -254,9 +245,7 @@ fn check_account(of: &Comparison<'_>, steps: &[Step], account: &Account) -> Resu
     {
         let parent = above(&step.path).next().and_then(|above| of.pairs.get(&above));
         // A directory that the restore brings back is filled as it was.
-        let Some(parent) = parent.map_or(Some(of.root.clone()), |pair| {
-            pair.present.as_ref().filter(|_| pair.is_same).map(Permissions::of)
-        }) else {
+        let Some(parent) = parent.map_or(Some(of.root.clone()), |pair| pair.kept().map(Permissions::of)) else {
             continue;
         };
         let is_allowed = match of.pairs[&step.path].present.as_ref().filter(|_| step.act != Act::Move) {

@@ -124,7 +124,7 @@ pub(super) struct Pair {
 }
 
 /// Which of the present entries a restore may replace.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Replaces {
     Nothing,
     /// It leaves them and reports them, but restores the other entries.
@@ -325,14 +325,7 @@ impl<'a> Comparison<'a> {
         let paths = paths.collect::<Result<Vec<_>, Error>>()?;
         let present = all(Vec::from_iter(paths.iter().map(|path| self.stat(path)))).await?;
         for ((path, old), present) in paths.into_iter().zip(state.into_values()).zip(present) {
-            self.pairs.insert(
-                path,
-                Pair {
-                    old,
-                    present,
-                    ..Pair::default()
-                },
-            );
+            self.pairs.insert(path, Pair::new(old, present));
         }
         self.add_above_target().await
     }
@@ -345,14 +338,7 @@ impl<'a> Comparison<'a> {
                     self.pairs.get(&self.target).and_then(|top| top.old.as_ref()),
                 ));
                 let present = self.stat(&path).await?;
-                self.pairs.insert(
-                    path,
-                    Pair {
-                        old,
-                        present,
-                        ..Pair::default()
-                    },
-                );
+                self.pairs.insert(path, Pair::new(old, present));
             }
         }
         Ok(())
@@ -457,6 +443,19 @@ impl<'a> Comparison<'a> {
 }
 
 impl Pair {
+    pub(super) fn new(old: Option<Old>, present: Option<Metadata>) -> Self {
+        Self {
+            old,
+            present,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the present entry if it has the old content, and so stays.
+    pub(super) fn kept(&self) -> Option<&Metadata> {
+        self.present.as_ref().filter(|_| self.is_same)
+    }
+
     /// Returns whether the masters will link the original again, in place of its copy in the trash.
     pub(super) fn relinks(&self) -> bool {
         matches!(&self.old, Some(Old { origin: Origin::Trash(_, Some(original)), last: Some(last), .. }) if last.version() == *original)

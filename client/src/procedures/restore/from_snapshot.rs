@@ -59,27 +59,12 @@ impl Comparison<'_> {
                 if let (true, Some(Some(found))) = (is_inside, known(self.stat(&stored).await)?) {
                     let old = Some(Old::new(found, Origin::Stored(stored)).into_parent());
                     let present = self.stat(&path).await?;
-                    self.pairs.insert(
-                        path,
-                        Pair {
-                            old,
-                            present,
-                            ..Pair::default()
-                        },
-                    );
+                    self.pairs.insert(path, Pair::new(old, present));
                 }
             }
         }
         let old = Some(Old::new(found, Origin::Stored(stored)));
-        self.insert(
-            (target.clone(), target),
-            Pair {
-                old,
-                present,
-                ..Pair::default()
-            },
-            &mut pending,
-        );
+        self.insert((target.clone(), target), Pair::new(old, present), &mut pending);
         self.add_above_target().await?;
         // A missing directory waits until the existing ones are compared, because it may only have been renamed.
         let mut newer = BTreeMap::<Ino, (FsPath, FsPath)>::new();
@@ -196,13 +181,7 @@ impl Comparison<'_> {
                 limit: LIST_PAGE_MAX as u32,
             };
             for found in self.list((Ino::ROOT, stored), page).await? {
-                pairs.push((
-                    found.entry.name.clone(),
-                    Pair {
-                        old: Some(old(found)?),
-                        ..Pair::default()
-                    },
-                ));
+                pairs.push((found.entry.name.clone(), Pair::new(Some(old(found)?), None)));
             }
             return Ok(pairs);
         };
@@ -216,14 +195,7 @@ impl Comparison<'_> {
             let mut sides = all(Vec::from_iter(sides)).await?.into_iter();
             while let (Some(then), Some(present)) = (sides.next(), sides.next()) {
                 if let Some(name) = then.as_ref().or(present.as_ref()).map(|found| found.entry.name.clone()) {
-                    pairs.push((
-                        name,
-                        Pair {
-                            old: then.map(old).transpose()?,
-                            present,
-                            ..Pair::default()
-                        },
-                    ));
+                    pairs.push((name, Pair::new(then.map(old).transpose()?, present)));
                 }
             }
             after = page.next;

@@ -358,11 +358,7 @@ impl Comparison<'_> {
             for ((inside, found), present) in paths.into_iter().zip(entries).zip(present) {
                 let old = Old::new(found, Origin::Trash(within(&inside)?, None));
                 pending.extend(is_tree(&old).then(|| inside.clone()));
-                let pair = Pair {
-                    old: Some(old),
-                    present,
-                    ..Pair::default()
-                };
+                let pair = Pair::new(Some(old), present);
                 self.pairs.insert(inside, pair);
             }
             if let Some(old) = self.pairs.get_mut(&path).and_then(|pair| pair.old.as_mut()) {

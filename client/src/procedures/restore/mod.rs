@@ -22,6 +22,7 @@ mod comparison;
 mod from_snapshot;
 mod from_trash;
 mod from_versions;
+mod narrowing;
 mod steps;
 
 use std::collections::BTreeMap;

@@ -1,12 +1,11 @@
-//! Decides what a restore does with each pair of a [`Comparison`], and which permissions the result gets. This does no I/O.
+//! Decides what a restore does with each pair of a [`Comparison`]. This does no I/O.
 
 use std::collections::BTreeMap;
 
-use gabion_protocol::permissions::{
-    Guard, Intent, NewEntry, Permissions, READ, SETGID, SETUID, WINDOWS_ACL, decide as permissions_for,
-};
+use gabion_protocol::permissions::{Guard, Permissions};
 
 use super::comparison::{Comparison, Old, Origin, Pair, Replaces, above, is_setting, links};
+use super::narrowing::{Narrowing, set_permissions};
 use super::{Choice, Restore};
 use crate::{ChangeOptions, Entry, Error, ErrorCode, FsPath, Ino, Metadata, Right};
 
@@ -105,11 +104,9 @@ struct Planner<'a> {
     directories: BTreeMap<FsPath, Directory>,
     /// For each inode with several names, the path whose entry the other names are linked to.
     leaders: BTreeMap<Ino, &'a FsPath>,
-    /// For each of those inodes, the files that have its names now.
-    names: BTreeMap<Ino, Vec<&'a Metadata>>,
     /// For each content of which the trash has copies, the path of the first one.
     copies: BTreeMap<(Ino, u32), &'a FsPath>,
-    narrowed: Vec<(&'a FsPath, u32, u32)>,
+    narrowing: Narrowing<'a>,
 }
 
 pub(super) fn decide(of: &Comparison<'_>) -> Result<Restore, Error> {
@@ -127,9 +124,8 @@ pub(super) fn decide(of: &Comparison<'_>) -> Result<Restore, Error> {
         restore,
         directories,
         leaders: BTreeMap::new(),
-        names: BTreeMap::new(),
         copies: BTreeMap::new(),
-        narrowed: Vec::new(),
+        narrowing: Narrowing::new(of),
     };
     for (from, to) in &of.moves {
         let moved = Step::new(Act::Move, to, of.pairs[to].present.as_ref());
@@ -138,21 +134,9 @@ pub(super) fn decide(of: &Comparison<'_>) -> Result<Restore, Error> {
             ..moved
         });
     }
-    for (path, pair) in &of.pairs {
-        if let Some(ino) = pair
-            .old
-            .as_ref()
-            .filter(|old| links(&old.found) > 1)
-            .map(|old| old.found.entry.ino)
-        {
-            planner
-                .names
-                .entry(ino)
-                .or_default()
-                .extend(pair.present.iter().filter(|present| present.entry.is_file()));
-            if pair.is_same {
-                planner.leaders.entry(ino).or_insert(path);
-            }
+    for (path, pair) in of.pairs.iter().filter(|(_, pair)| pair.is_same) {
+        if let Some(old) = pair.old.as_ref().filter(|old| links(&old.found) > 1) {
+            planner.leaders.entry(old.found.entry.ino).or_insert(path);
         }
     }
     for (path, pair) in &of.pairs {
@@ -197,17 +181,7 @@ impl<'a> Planner<'a> {
             .then(|| *self.leaders.entry(old.found.entry.ino).or_insert(path))
             .filter(|leader| *leader != path);
         if let Some(present) = present {
-            let ino_of = |path: &FsPath| {
-                Some(
-                    of.pairs
-                        .get(path)
-                        .filter(|pair| pair.is_same)?
-                        .present
-                        .as_ref()?
-                        .entry
-                        .ino,
-                )
-            };
+            let ino_of = |path: &FsPath| Some(of.pairs.get(path)?.kept()?.entry.ino);
             let is_merged = of.replaces != Replaces::Nothing || old.is_parent;
             match leader {
                 Some(leader) if ino_of(leader) == Some(present.entry.ino) => return Ok(()),
@@ -217,7 +191,7 @@ impl<'a> Planner<'a> {
             }
         }
         let is_exposed = is_exposed || of.is_in_place() && self.has_lost_a_guard(path, old);
-        let mut wanted = self.wanted(path, pair, old, is_exposed)?;
+        let mut wanted = self.narrowing.wanted(of.options, path, (pair, old), is_exposed)?;
         // A link gets the permissions of the live inode.
         let is_live = |last: &&Metadata| {
             let fits = of.options.permissions == Choice::Old || Permissions::of(last) == Permissions::of(&wanted);
@@ -347,7 +321,7 @@ impl<'a> Planner<'a> {
             .is_some_and(|account| !account.names.contains(&present.attributes.owner));
         let mut wanted = present.clone();
         if !old.is_parent && !is_chosen && !is_foreign {
-            let restored = self.wanted(path, pair, old, false)?;
+            let restored = self.narrowing.wanted(of.options, path, (pair, old), false)?;
             if matches!(old.origin, Origin::Stored(_)) {
                 let extended = &mut wanted.attributes.extended;
                 // Nothing would keep the newer attributes of a directory or a linked file, so they stay unless newer entries go too.
@@ -391,82 +365,6 @@ impl<'a> Planner<'a> {
             });
         }
         Ok(())
-    }
-
-    /// Returns `old` with the permissions that it gets.
-    fn wanted(&mut self, path: &'a FsPath, pair: &Pair, old: &Old, is_exposed: bool) -> Result<Metadata, Error> {
-        let (options, mut wanted, then) = (self.of.options, old.found.clone(), Permissions::of(&old.found));
-        if options.permissions == Choice::Old || wanted.entry.target().is_some() {
-            return Ok(wanted);
-        }
-        let last = pair.last_permissions().unwrap_or_else(|| then.clone());
-        let kind = if wanted.entry.is_directory() {
-            NewEntry::Directory
-        } else {
-            NewEntry::File
-        };
-        // Another file under its name says nothing about whether it is a program. Whoever may read one can run a copy anyway.
-        let relaxed = |mut last: Permissions, is_other: bool| {
-            if is_other && kind == NewEntry::File {
-                last.set_mode(last.mode() | (last.mode() & 0o444) >> 2);
-            }
-            last
-        };
-        let is_other = |found: &Metadata| found.entry.ino != old.found.entry.ino && !pair.is_same;
-        let mut sides = vec![relaxed(last, pair.present.as_ref().is_some_and(is_other))];
-        if matches!(old.origin, Origin::Stored(_)) {
-            // The inode may have been closed under another name, and so may the files that have its other names now.
-            let names = self.names.get(&old.found.entry.ino).into_iter().flatten().copied();
-            let others = old.last.as_deref().into_iter().chain(names);
-            sides.extend(others.map(|found| relaxed(Permissions::of(found), is_other(found))));
-            for guard in old.found.past.iter().flat_map(|past| &past.entries) {
-                let mut last = relaxed(guard.permissions(), pair.present.is_some());
-                (last.default_acl, last.windows_acl) = (sides[0].default_acl.clone(), sides[0].windows_acl.clone());
-                sides.push(last);
-            }
-        }
-        let mut both = then.clone();
-        // The first side decides on the owner and the group, so it comes last.
-        for last in sides.iter().rev() {
-            both = permissions_for(
-                Intent::Restore {
-                    old: &both,
-                    last,
-                    is_exposed,
-                },
-                kind,
-            );
-        }
-        // The new owner of a file that had none gains nothing if everybody could read it.
-        let is_given = then.owner.is_empty() && (kind == NewEntry::Directory || then.mode() & READ != 0);
-        if both.owner != then.owner && !is_given && options.permissions == Choice::Narrow {
-            let [from, to] =
-                [&then.owner, &both.owner].map(|name| if name.is_empty() { "none" } else { name.as_str() });
-            let message = format!("cannot restore {path}: its owner has changed from {from} to {to}");
-            let help = "use --old-permissions to bring back the old owners and permissions, or --keep-owner to keep the new owners";
-            return Err(Error::refused(ErrorCode::Conflict, message, help));
-        }
-        if kind == NewEntry::File
-            && options
-                .account
-                .as_ref()
-                .is_some_and(|account| !account.names.contains(&both.owner))
-        {
-            both.set_mode(both.mode() & !(SETUID | SETGID));
-        }
-        if both != then {
-            // An entry that had no owner loses nothing by keeping its present one.
-            let is_ownerless = then.owner.is_empty() && then.group.is_empty();
-            let unowned = |mut permissions: Permissions| {
-                (permissions.owner, permissions.group) = Default::default();
-                permissions
-            };
-            if !is_ownerless || unowned(both.clone()) != then {
-                self.narrowed.push((path, then.mode(), both.mode()));
-            }
-            set_permissions(&mut wanted, &both);
-        }
-        Ok(wanted)
     }
 
     /// Removes from `wanted` what the new directory at `path` must not get, and warns about that.
@@ -541,28 +439,7 @@ impl<'a> Planner<'a> {
                 });
             }
         }
-        if let Some((path, old, new)) = self.narrowed.first() {
-            let more = match self.narrowed.len() - 1 {
-                0 => String::new(),
-                count => format!(" and {count} more"),
-            };
-            let modes = if old == new {
-                String::new()
-            } else {
-                format!(" (mode {new:03o} instead of {old:03o})")
-            };
-            self.of.warn(&format!(
-                "the old permissions of {path}{modes}{more} might reopen access; to get them, use --old-permissions"
-            ));
-        }
+        self.narrowing.warn(self.of);
         self.restore
     }
-}
-
-fn set_permissions(found: &mut Metadata, permissions: &Permissions) {
-    permissions.apply_to(found);
-    let extended = &mut found.attributes.extended;
-    extended.retain(|(name, _)| name != WINDOWS_ACL);
-    extended.extend(permissions.windows_acl.clone().map(|acl| (WINDOWS_ACL.to_owned(), acl)));
-    extended.sort();
 }

@@ -1,0 +1,139 @@
+//! Chooses the permissions of restored entries, so that nobody gains access. This does no I/O.
+
+use std::collections::BTreeMap;
+
+use gabion_protocol::permissions::{
+    Intent, NewEntry, Permissions, READ, SETGID, SETUID, WINDOWS_ACL, decide as permissions_for,
+};
+
+use super::comparison::{Comparison, Old, Origin, Pair, links};
+use super::{Choice, Options};
+use crate::{Error, ErrorCode, FsPath, Ino, Metadata};
+
+pub(super) struct Narrowing<'a> {
+    /// For each old inode with several names, the files that have those names now.
+    names: BTreeMap<Ino, Vec<&'a Metadata>>,
+    /// The entries that do not get their old permissions, each with its old and its new mode.
+    narrowed: Vec<(&'a FsPath, u32, u32)>,
+}
+
+impl<'a> Narrowing<'a> {
+    pub(super) fn new(of: &'a Comparison<'_>) -> Self {
+        let (mut names, narrowed) = (BTreeMap::<Ino, Vec<_>>::new(), Vec::new());
+        for pair in of.pairs.values() {
+            if let Some(old) = pair.old.as_ref().filter(|old| links(&old.found) > 1) {
+                let present = pair.present.as_ref().filter(|present| present.entry.is_file());
+                names.entry(old.found.entry.ino).or_default().extend(present);
+            }
+        }
+        Self { names, narrowed }
+    }
+
+    /// Returns `old` with the permissions that it gets.
+    pub(super) fn wanted(
+        &mut self,
+        options: &Options,
+        path: &'a FsPath,
+        (pair, old): (&Pair, &Old),
+        is_exposed: bool,
+    ) -> Result<Metadata, Error> {
+        let (mut wanted, then) = (old.found.clone(), Permissions::of(&old.found));
+        if options.permissions == Choice::Old || wanted.entry.target().is_some() {
+            return Ok(wanted);
+        }
+        let last = pair.last_permissions().unwrap_or_else(|| then.clone());
+        let kind = if wanted.entry.is_directory() {
+            NewEntry::Directory
+        } else {
+            NewEntry::File
+        };
+        // Another file under its name says nothing about whether it is a program. Whoever may read one can run a copy anyway.
+        let relaxed = |mut last: Permissions, is_other: bool| {
+            if is_other && kind == NewEntry::File {
+                last.set_mode(last.mode() | (last.mode() & 0o444) >> 2);
+            }
+            last
+        };
+        let is_other = |found: &Metadata| found.entry.ino != old.found.entry.ino && !pair.is_same;
+        let mut sides = vec![relaxed(last, pair.present.as_ref().is_some_and(is_other))];
+        if matches!(old.origin, Origin::Stored(_)) {
+            // The inode may have been closed under another name, and so may the files that have its other names now.
+            let names = self.names.get(&old.found.entry.ino).into_iter().flatten().copied();
+            let others = old.last.as_deref().into_iter().chain(names);
+            sides.extend(others.map(|found| relaxed(Permissions::of(found), is_other(found))));
+            for guard in old.found.past.iter().flat_map(|past| &past.entries) {
+                let mut last = relaxed(guard.permissions(), pair.present.is_some());
+                (last.default_acl, last.windows_acl) = (sides[0].default_acl.clone(), sides[0].windows_acl.clone());
+                sides.push(last);
+            }
+        }
+        let mut both = then.clone();
+        // The first side decides on the owner and the group, so it comes last.
+        for last in sides.iter().rev() {
+            both = permissions_for(
+                Intent::Restore {
+                    old: &both,
+                    last,
+                    is_exposed,
+                },
+                kind,
+            );
+        }
+        // The new owner of a file that had none gains nothing if everybody could read it.
+        let is_given = then.owner.is_empty() && (kind == NewEntry::Directory || then.mode() & READ != 0);
+        if both.owner != then.owner && !is_given && options.permissions == Choice::Narrow {
+            let [from, to] =
+                [&then.owner, &both.owner].map(|name| if name.is_empty() { "none" } else { name.as_str() });
+            let message = format!("cannot restore {path}: its owner has changed from {from} to {to}");
+            let help = "use --old-permissions to bring back the old owners and permissions, or --keep-owner to keep the new owners";
+            return Err(Error::refused(ErrorCode::Conflict, message, help));
+        }
+        if kind == NewEntry::File
+            && options
+                .account
+                .as_ref()
+                .is_some_and(|account| !account.names.contains(&both.owner))
+        {
+            both.set_mode(both.mode() & !(SETUID | SETGID));
+        }
+        if both != then {
+            // An entry that had no owner loses nothing by keeping its present one.
+            let is_ownerless = then.owner.is_empty() && then.group.is_empty();
+            let unowned = |mut permissions: Permissions| {
+                (permissions.owner, permissions.group) = Default::default();
+                permissions
+            };
+            if !is_ownerless || unowned(both.clone()) != then {
+                self.narrowed.push((path, then.mode(), both.mode()));
+            }
+            set_permissions(&mut wanted, &both);
+        }
+        Ok(wanted)
+    }
+
+    /// Names the first entry that was narrowed.
+    pub(super) fn warn(&self, of: &Comparison<'_>) {
+        if let Some((path, old, new)) = self.narrowed.first() {
+            let more = match self.narrowed.len() - 1 {
+                0 => String::new(),
+                count => format!(" and {count} more"),
+            };
+            let modes = if old == new {
+                String::new()
+            } else {
+                format!(" (mode {new:03o} instead of {old:03o})")
+            };
+            of.warn(&format!(
+                "the old permissions of {path}{modes}{more} might reopen access; to get them, use --old-permissions"
+            ));
+        }
+    }
+}
+
+pub(super) fn set_permissions(found: &mut Metadata, permissions: &Permissions) {
+    permissions.apply_to(found);
+    let extended = &mut found.attributes.extended;
+    extended.retain(|(name, _)| name != WINDOWS_ACL);
+    extended.extend(permissions.windows_acl.clone().map(|acl| (WINDOWS_ACL.to_owned(), acl)));
+    extended.sort();
+}
