@@ -1,5 +1,6 @@
 //! The calls that need only the masters.
 
+use gabion_client::procedures::restore;
 use gabion_client::{
     AttributeFilter, Client, CopyOptions, DirOptions, Error, Ino, LinkOptions, Precondition, QuotaChange, QuotaLimits,
     SnapshotInfo, TrashEntry, TrashRef,
@@ -205,10 +206,24 @@ impl Names {
         })
     }
 
-    fn restore(&self, path: Path, id: Option<u64>, to: Option<Path>) -> PyResult<Call> {
+    fn restore(
+        &self,
+        path: Path,
+        id: Option<u64>,
+        to: Option<Path>,
+        old_permissions: bool,
+        keep_owner: bool,
+    ) -> PyResult<Call> {
         let item = id.map_or(TrashRef::Path(path.0), |id| TrashRef::Ino(Ino(id)));
-        let to = to.map(|to| to.0);
-        self.call(|client| async move { client.restore(&item, to.as_ref()).await.map(drop) })
+        let permissions = match (old_permissions, keep_owner) {
+            (true, _) => restore::Choice::Old,
+            (false, true) => restore::Choice::KeepOwner,
+            (false, false) => restore::Choice::Narrow,
+        };
+        let options = restore::Options::default()
+            .to(to.map(|to| to.0))
+            .permissions(permissions);
+        self.call(|client| async move { client.restore_with(&item, options).await.map(drop) })
     }
 }
 

@@ -40,6 +40,15 @@ def test_removal_uses_the_trash(fs, root):
     assert fs.read_many(fs.scandir(root)) == [b"second", b"first"]
 
 
+@pytest.mark.parametrize(("old_permissions", "mode"), [(False, 0o600), (True, 0o644)])
+def test_a_restore_widens_permissions_only_on_request(fs, root, old_permissions, mode):
+    for name, text, bits in ("f", "old", 0o644), ("g", "new", 0o600):
+        fs.chmod(fs.write_text(f"{root}/{name}", text), bits)
+    fs.replace(f"{root}/g", f"{root}/f")
+    fs.restore(f"{root}/f", old_permissions=old_permissions)
+    assert (fs.read_text(f"{root}/f"), fs.stat(f"{root}/f").st_mode & 0o777) == ("old", mode)
+
+
 @pytest.mark.parametrize("mode", ["wb", "w+b", "ab", "r+b"])
 def test_close_reports_a_full_quota(fs, root, mode):
     entry = fs.write_text(f"{root}/f", "old")

@@ -9,7 +9,7 @@ use gabion_client::procedures::restore::{self, Choice, Options, Removals, Restor
 use gabion_client::versions::VersionChange;
 use gabion_client::{
     AttributeChange, AttributeFilter, ChangeOptions, Client, CopyOptions, Error, ErrorCode, FsPath, Ino, Precondition,
-    QuotaChange, QuotaLimits,
+    QuotaChange, QuotaLimits, TrashRef,
 };
 use gabion_protocol::messages::master::{Allocation, Computed, Edit, EditAction, FileTime, SpecialFile};
 use gabion_tests::cluster::fs_path;
@@ -357,6 +357,78 @@ fn a_copy_keeps_hard_links_even_in_a_versioned_directory() {
                 .unwrap();
             assert_eq!(names_and_inodes(&client, to).await, (3, 1), "{to}");
         }
+    };
+    cluster.runtime().block_on(Box::pin(run_all));
+    cluster.assert_clean();
+}
+
+async fn set_permissions(client: &Client, path: &str, owner: &str, mode: u32) {
+    let mut options = ChangeOptions::default();
+    let (owner, group) = (Some(owner.to_owned()), None);
+    options.attributes.changes.push(AttributeChange::Owner { owner, group });
+    options.attributes.mode = Some(mode);
+    edit(client, fs_path(path), EditAction::Update, options).await.unwrap();
+}
+
+async fn permissions(client: &Client, path: &str) -> String {
+    let found = client
+        .at(Ino::ROOT)
+        .stat(&fs_path(path), AttributeFilter::All)
+        .await
+        .unwrap();
+    format!("{} {:o}", found.attributes.owner, found.entry.mode)
+}
+
+#[test]
+fn the_plain_calls_cope_with_a_changed_owner() {
+    let cluster = Cluster::plan().masters(1).start();
+    let run_all = async {
+        let client = operator(&cluster).await;
+        let put = async |path: &str, owner, mode, precondition| {
+            client
+                .put_if(&fs_path(path), vec![2_u8; 3], precondition)
+                .await
+                .unwrap();
+            set_permissions(&client, path, owner, mode).await;
+        };
+        // A hard link follows its file.
+        linked_tree(&client, "/d").await;
+        set_permissions(&client, "/d/a", "ann", 0o644).await;
+        client.move_to_trash(&fs_path("/d/b")).await.unwrap();
+        set_permissions(&client, "/d/a", "bob", 0o600).await;
+        client.restore(&TrashRef::Path(fs_path("/d/b")), None).await.unwrap();
+        assert_eq!(names_and_inodes(&client, "/d").await, (3, 1));
+        assert_eq!(permissions(&client, "/d/b").await, "bob 600");
+
+        // Another owner's file is replaced only on request.
+        put("/f", "ann", 0o640, Precondition::Absent).await;
+        put("/f", "bob", 0o600, Precondition::Exists).await;
+        let replaced = TrashRef::Path(fs_path("/f"));
+        assert_eq!(
+            client.restore(&replaced, None).await.unwrap_err().code(),
+            ErrorCode::Conflict
+        );
+        client
+            .restore_with(&replaced, Options::default().permissions(Choice::Old))
+            .await
+            .unwrap();
+        assert_eq!(permissions(&client, "/f").await, "ann 640");
+
+        // A version has its own owner.
+        client.create_dir(&fs_path("/v")).await.unwrap();
+        edit(&client, fs_path("/v"), EditAction::Update, VersionChange::Enable.into())
+            .await
+            .unwrap();
+        put("/v/f", "ann", 0o640, Precondition::Absent).await;
+        let (path, filter) = (fs_path("/v/f"), AttributeFilter::None.and_versions());
+        let first = client.at(Ino::ROOT).stat(&path, filter).await.unwrap();
+        put("/v/f", "bob", 0o600, Precondition::Exists).await;
+        let id = first.version_info().unwrap().id();
+        client
+            .restore_version(&path, id, &path, ChangeOptions::default())
+            .await
+            .unwrap();
+        assert_eq!(permissions(&client, "/v/f").await, "ann 600");
     };
     cluster.runtime().block_on(Box::pin(run_all));
     cluster.assert_clean();

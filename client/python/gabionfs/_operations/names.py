@@ -283,7 +283,21 @@ class Names(Operations):
         """List the trash, soonest to expire first."""
         return [TrashEntry(*fields) for fields in await self._wait(self._names().trash())]
 
-    async def restore(self, item: Path | TrashEntry, to: Path | None = None) -> None:
-        """Restore an entry of the trash, or the last removal from a path. `to` gives it another path."""
+    async def restore(
+        self,
+        item: Path | TrashEntry,
+        to: Path | None = None,
+        *,
+        old_permissions: bool = False,
+        keep_owner: bool = False,
+    ) -> None:
+        """Restore an entry of the trash, or the last removal from a path. `to` gives it another path.
+
+        Nobody gains access, unless you ask for the exact `old_permissions`. To replace another owner's file, pass that
+        or `keep_owner`, which gives the old content to the present owner.
+        """
+        if old_permissions and keep_owner:
+            raise ValueError("choose either old_permissions or keep_owner")
         path, number = (item.path, item.id) if isinstance(item, TrashEntry) else (remote(item), None)
-        await self._wait(self._names().restore(path, number, None if to is None else remote(to)), path)
+        target = None if to is None else remote(to)
+        await self._wait(self._names().restore(path, number, target, old_permissions, keep_owner), path)

@@ -93,6 +93,8 @@ pub enum Choice {
     Narrow,
     /// The same, but an entry whose owner has changed keeps the new one.
     KeepOwner,
+    /// The same, but an entry whose owner has changed gets the old one back.
+    OldOwner,
     /// Exactly the old ones, even if that gives somebody access again.
     Old,
 }

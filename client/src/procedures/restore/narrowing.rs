@@ -81,7 +81,10 @@ impl<'a> Narrowing<'a> {
         }
         // The new owner of a file that had none gains nothing if everybody could read it.
         let is_given = then.owner.is_empty() && (kind == NewEntry::Directory || then.mode() & READ != 0);
-        if both.owner != then.owner && !is_given && options.permissions == Choice::Narrow {
+        let has_other_owner = both.owner != then.owner && !is_given;
+        if has_other_owner && options.permissions == Choice::OldOwner {
+            both.owner.clone_from(&then.owner);
+        } else if has_other_owner && options.permissions == Choice::Narrow {
             let [from, to] =
                 [&then.owner, &both.owner].map(|name| if name.is_empty() { "none" } else { name.as_str() });
             let message = format!("cannot restore {path}: its owner has changed from {from} to {to}");
