@@ -433,3 +433,89 @@ fn the_plain_calls_cope_with_a_changed_owner() {
     cluster.runtime().block_on(Box::pin(run_all));
     cluster.assert_clean();
 }
+
+fn removals(path: &str, which: Removals) -> Source {
+    let path = fs_path(path);
+    Source::Removals { path, which }
+}
+
+fn snapshot_of(path: &str) -> Source {
+    let (path, name) = (fs_path(path), "s".to_owned());
+    Source::Snapshot { path, name }
+}
+
+#[test]
+fn hard_links_leave_the_trash_as_one_file_wherever_they_go() {
+    let cluster = Cluster::plan().masters(1).start();
+    let run_all = async {
+        let client = operator(&cluster).await;
+        for top in ["/d", "/e"] {
+            linked_tree(&client, top).await;
+            for name in ["a", "b", "c"] {
+                client.move_to_trash(&fs_path(&format!("{top}/{name}"))).await.unwrap();
+            }
+        }
+        run(
+            &client,
+            &removals("/d", Removals::Last),
+            &Options::default().to(fs_path("/elsewhere")),
+        )
+        .await;
+        assert_eq!(names_and_inodes(&client, "/elsewhere").await, (3, 1));
+        client.rename(&fs_path("/e"), &fs_path("/renamed")).await.unwrap();
+        run(&client, &removals("/renamed", Removals::Last), &Options::default()).await;
+        assert_eq!(names_and_inodes(&client, "/renamed").await, (3, 1));
+    };
+    cluster.runtime().block_on(Box::pin(run_all));
+    cluster.assert_clean();
+}
+
+#[test]
+fn a_snapshot_separates_equal_files_that_were_linked_since() {
+    let cluster = Cluster::borrowed();
+    let run_all = async {
+        let (client, top) = (operator(&cluster).await, fs_path("/d"));
+        linked_tree(&client, "/d").await;
+        client
+            .copy_tree(&top, &fs_path("/e"), CopyOptions::default())
+            .await
+            .unwrap();
+        client.rename(&fs_path("/e"), &fs_path("/d/e")).await.unwrap();
+        let original = survey(&client, &top).await;
+        client.create_snapshot(&top, "s").await.unwrap();
+        // The two files swap one name, so each still has three.
+        let (other_base, other) = (Ino::ROOT, fs_path("/d/e/a"));
+        edit(
+            &client,
+            fs_path("/d/a"),
+            EditAction::Exchange { other_base, other },
+            ChangeOptions::default(),
+        )
+        .await
+        .unwrap();
+        run(&client, &snapshot_of("/d"), &Options::default()).await;
+        assert_eq!(survey(&client, &top).await, original);
+    };
+    cluster.runtime().block_on(Box::pin(run_all));
+}
+
+#[test]
+fn a_replacement_is_undone_inside_a_directory_that_was_removed_later() {
+    let cluster = Cluster::plan().masters(1).start();
+    let run_all = async {
+        let (client, file) = (operator(&cluster).await, fs_path("/d/sub/f"));
+        client.create_dir_all(&fs_path("/d/sub")).await.unwrap();
+        client.put_if(&file, vec![1_u8; 3], Precondition::Absent).await.unwrap();
+        client.put_if(&file, vec![2_u8; 9], Precondition::Exists).await.unwrap();
+        client.move_all_to_trash(&fs_path("/d/sub")).await.unwrap();
+        run(
+            &client,
+            &removals("/d", Removals::Since(0)),
+            &Options::default().force(true),
+        )
+        .await;
+        assert_eq!(client.stat(&file).await.unwrap().length, 3);
+    };
+    cluster.runtime().block_on(Box::pin(run_all));
+    cluster.assert_clean();
+}

@@ -25,9 +25,10 @@ fn turn((index, step): &(usize, Step)) -> (u8, isize) {
     let waits = isize::from(is_copy) + isize::from(matches!(step.link, Some(Link::Restored(_))));
     match step.act {
         Act::Move => (0, index.cast_signed()),
+        Act::Remove if step.is_late => (3, 2 * depth - 1),
         Act::Remove => (1, 0),
-        Act::Copy if waits == 0 && length(&step.wanted) <= length(&step.present) => (2, 0),
-        Act::Make => (3, depth),
+        Act::Copy if waits == 0 && !step.is_late && length(&step.wanted) <= length(&step.present) => (2, 0),
+        Act::Make => (3, 2 * depth),
         Act::Copy | Act::Change => (4, waits),
         Act::Finish => (5, -depth),
     }
@@ -190,7 +191,8 @@ impl Restore {
             Some(Link::Restored(other)) => {
                 let file = self.inode(other)?;
                 // The masters link the original themselves, and take its copy out of the trash.
-                if !matches!(step.origin, Origin::Trash(_, Some(original)) if original.ino == file) {
+                if !matches!(step.origin, Origin::Trash(_, Some(original)) if self.is_in_place && original.ino == file)
+                {
                     return hard_link(file).await;
                 }
             }

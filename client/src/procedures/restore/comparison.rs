@@ -390,8 +390,15 @@ impl<'a> Comparison<'a> {
         for (old, past) in listed.into_iter().zip(pasts) {
             old.found.past = past;
         }
+        // A present inode can stand for only one old one, preferably itself. Otherwise separate files would end up linked.
+        let inodes = |pair: &Pair| Some((pair.present.as_ref()?.entry.ino, pair.old.as_ref()?.found.entry.ino));
+        let mut claims = BTreeMap::from_iter(self.pairs.values().filter_map(inodes));
+        let olds = self.pairs.values().filter_map(|pair| pair.old.as_ref());
+        claims.extend(olds.map(|old| (old.found.entry.ino, old.found.entry.ino)));
         let found = all(Vec::from_iter(
-            self.pairs.iter().map(|(path, pair)| self.examine_one(path, pair)),
+            self.pairs
+                .iter()
+                .map(|(path, pair)| self.examine_one(path, pair, &claims)),
         ))
         .await?;
         for (pair, (is_same, last)) in self.pairs.values_mut().zip(found) {
@@ -403,7 +410,12 @@ impl<'a> Comparison<'a> {
         Ok(())
     }
 
-    async fn examine_one(&self, path: &FsPath, pair: &Pair) -> Result<(bool, Option<Box<Metadata>>), Error> {
+    async fn examine_one(
+        &self,
+        path: &FsPath,
+        pair: &Pair,
+        claims: &BTreeMap<Ino, Ino>,
+    ) -> Result<(bool, Option<Box<Metadata>>), Error> {
         let Some(Old { found, origin, .. }) = &pair.old else {
             return Ok((false, None));
         };
@@ -412,7 +424,8 @@ impl<'a> Comparison<'a> {
             (Some(present), _) if present.entry.is_directory() => found.entry.is_directory(),
             (Some(present), Origin::Stored(stored)) if !self.always_copies && special(found) == special(present) => {
                 // A file that was linked to another one since must be separated again.
-                let is_linked = present.entry.ino != found.entry.ino && links(present) > links(found);
+                let is_linked = present.entry.ino != found.entry.ino && links(present) > links(found)
+                    || claims.get(&present.entry.ino) != Some(&found.entry.ino);
                 // A file with newer attributes is replaced, so that the trash keeps them.
                 let is_newer = |(name, value): &(String, Vec<u8>)| {
                     !is_setting(name) && name != ACCESS_ACL && found.attribute(name) != Some(value.as_slice())

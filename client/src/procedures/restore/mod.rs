@@ -122,6 +122,7 @@ options! {
 pub struct Restore {
     client: Client,
     target: FsPath,
+    is_in_place: bool,
     steps: Vec<Step>,
     /// The inodes of the entries that later steps build on.
     inodes: BTreeMap<FsPath, Ino>,

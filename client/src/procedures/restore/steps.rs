@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use gabion_protocol::permissions::{Guard, Permissions};
 
+use super::Restore;
 use super::comparison::{Comparison, Old, Origin, Pair, Replaces, above, is_setting, links};
 use super::narrowing::{Narrowing, set_permissions};
-use super::{Choice, Restore};
 use crate::{ChangeOptions, Entry, Error, ErrorCode, FsPath, Ino, Metadata, Right};
 
 /// The rules that delete a bucket's objects. They come back only if the bucket had them to the end.
@@ -56,6 +56,8 @@ pub struct Step {
     /// The entry as its origin has it, if its attributes differ from the wanted ones.
     pub(super) original: Option<Box<Metadata>>,
     pub(super) link: Option<Link>,
+    /// Whether it waits for other steps, because they put the present entry at the path where the plan has seen it.
+    pub(super) is_late: bool,
 }
 
 impl Step {
@@ -69,6 +71,7 @@ impl Step {
             origin: Origin::Described,
             original: None,
             link: None,
+            is_late: false,
         }
     }
 
@@ -104,7 +107,7 @@ struct Planner<'a> {
     directories: BTreeMap<FsPath, Directory>,
     /// For each inode with several names, the path whose entry the other names are linked to.
     leaders: BTreeMap<Ino, &'a FsPath>,
-    /// For each content of which the trash has copies, the path of the first one.
+    /// For each content of which the trash has copies, the path of the inode that they become names of.
     copies: BTreeMap<(Ino, u32), &'a FsPath>,
     narrowing: Narrowing<'a>,
 }
@@ -113,6 +116,7 @@ pub(super) fn decide(of: &Comparison<'_>) -> Result<Restore, Error> {
     let restore = Restore {
         client: of.client.clone(),
         target: of.target.clone(),
+        is_in_place: of.is_in_place(),
         steps: Vec::new(),
         inodes: BTreeMap::from([(FsPath::root(), Ino::ROOT)]),
         conflicts: Vec::new(),
@@ -139,6 +143,21 @@ pub(super) fn decide(of: &Comparison<'_>) -> Result<Restore, Error> {
             planner.leaders.entry(old.found.entry.ino).or_insert(path);
         }
     }
+    // The masters link an original only at the old place of its copy.
+    for (path, pair) in of
+        .pairs
+        .iter()
+        .filter(|(_, pair)| !of.is_in_place() && pair.present.is_none())
+    {
+        if let Some(Old {
+            found,
+            origin: Origin::Trash(_, None),
+            ..
+        }) = &pair.old
+        {
+            planner.copies.insert((found.entry.ino, found.generation), path);
+        }
+    }
     for (path, pair) in &of.pairs {
         planner.plan(path, pair)?;
     }
@@ -146,7 +165,8 @@ pub(super) fn decide(of: &Comparison<'_>) -> Result<Restore, Error> {
 }
 
 impl<'a> Planner<'a> {
-    fn push(&mut self, step: Step) {
+    fn push(&mut self, mut step: Step) {
+        step.is_late |= self.of.pairs.get(&step.path).is_some_and(|pair| pair.is_arriving);
         let from = if let (Act::Move, Origin::Stored(from)) = (step.act, &step.origin) {
             from
         } else {
@@ -192,9 +212,11 @@ impl<'a> Planner<'a> {
         }
         let is_exposed = is_exposed || of.is_in_place() && self.has_lost_a_guard(path, old);
         let mut wanted = self.narrowing.wanted(of.options, path, (pair, old), is_exposed)?;
-        // A link gets the permissions of the live inode.
+        // A link shares the permissions, the attributes and the time of the live inode.
         let is_live = |last: &&Metadata| {
-            let fits = of.options.permissions == Choice::Old || Permissions::of(last) == Permissions::of(&wanted);
+            let time = |found: &Metadata| found.posix.map(|posix| posix.modified);
+            let fits = (last.entry.mode, &last.attributes, time(last))
+                == (wanted.entry.mode, &wanted.attributes, time(&wanted));
             is_linked && of.is_in_place() && fits && last.version() == old.found.version()
         };
         let live = old

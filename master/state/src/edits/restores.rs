@@ -3,7 +3,9 @@
 use gabion_protocol::access::Right;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::HARD_LINKS_MAX;
-use gabion_protocol::messages::master::{AttributeChange, AttributeFilter, AuditAction, Computed, TrashRef};
+use gabion_protocol::messages::master::{
+    AttributeChange, AttributeFilter, AuditAction, Computed, TrashOrigin, TrashRef,
+};
 use gabion_protocol::path::FsPath;
 
 use crate::access::inodes;
@@ -57,7 +59,10 @@ pub(super) fn install(
         Some(_) => return Err(Refusal::PlaceTaken { path: to.clone() }.into()),
         None => {}
     }
-    if let Some((file, inode)) = original(tx, &found)?.filter(|_| may_link && from == *to) {
+    // Its directory may have been renamed since.
+    let is_home = |origin: &TrashOrigin| origin.directory == parent && from.name() == Some(name);
+    let is_in_place = from == *to || found.removal.origin.as_ref().is_some_and(is_home);
+    if let Some((file, inode)) = original(tx, &found)?.filter(|_| may_link && is_in_place) {
         discard(tx, &found, (&from, to))?;
         names::link(tx, parent, name, file, inode)?;
         return names::answer(tx, to, file);
