@@ -313,6 +313,11 @@ fn a_large_renamed_directory_comes_back_in_one_step() {
         (cluster.names("/d"), cluster.names("/d/a/b")),
         (vec!["a".to_owned()], vec!["c".to_owned()])
     );
+    gabion("trash restore -r --force /d");
+    assert_eq!(
+        (cluster.names("/d"), cluster.names("/d/z/b")),
+        (vec!["z".to_owned()], vec!["c".to_owned()])
+    );
 }
 
 /// Creates the directory `top` with one file that has the names `a`, `b` and `c`.
@@ -462,7 +467,7 @@ fn hard_links_leave_the_trash_as_one_file_wherever_they_go() {
         )
         .await;
         assert_eq!(names_and_inodes(&client, "/elsewhere").await, (3, 1));
-        client.rename(&fs_path("/e"), &fs_path("/renamed")).await.unwrap();
+        client.move_to(&fs_path("/e"), &fs_path("/renamed")).await.unwrap();
         run(&client, &removals("/renamed", Removals::Last), &Options::default()).await;
         assert_eq!(names_and_inodes(&client, "/renamed").await, (3, 1));
     };
@@ -480,7 +485,7 @@ fn a_snapshot_separates_equal_files_that_were_linked_since() {
             .copy_tree(&top, &fs_path("/e"), CopyOptions::default())
             .await
             .unwrap();
-        client.rename(&fs_path("/e"), &fs_path("/d/e")).await.unwrap();
+        client.move_to(&fs_path("/e"), &fs_path("/d/e")).await.unwrap();
         let original = survey(&client, &top).await;
         client.create_snapshot(&top, "s").await.unwrap();
         // The two files swap one name, so each still has three.
@@ -515,6 +520,46 @@ fn a_replacement_is_undone_inside_a_directory_that_was_removed_later() {
         )
         .await;
         assert_eq!(client.stat(&file).await.unwrap().length, 3);
+    };
+    cluster.runtime().block_on(Box::pin(run_all));
+    cluster.assert_clean();
+}
+
+#[test]
+fn undoing_a_restore_brings_back_the_permissions_that_it_changed() {
+    let cluster = Cluster::plan().masters(1).start();
+    let run_all = async {
+        let (client, top) = (operator(&cluster).await, fs_path("/d"));
+        linked_tree(&client, "/d/sub").await;
+        client
+            .put_if(&fs_path("/d/f"), vec![1_u8; 3], Precondition::Absent)
+            .await
+            .unwrap();
+        let paths = ["/d", "/d/f", "/d/sub", "/d/sub/a"];
+        for path in paths {
+            set_permissions(&client, path, "ann", 0o700).await;
+        }
+        client.create_snapshot(&top, "s").await.unwrap();
+        for path in paths {
+            set_permissions(&client, path, "bob", 0o755).await;
+        }
+        let (before, exact) = (survey(&client, &top).await, Options::default().permissions(Choice::Old));
+        run(&client, &snapshot_of("/d"), &exact).await;
+        for path in paths {
+            assert_eq!(permissions(&client, path).await, "ann 700", "{path}");
+        }
+        run(&client, &removals("/d", Removals::Last), &exact.force(true)).await;
+        assert_eq!(survey(&client, &top).await, before);
+
+        // The empty copy of the directory does not hide its real removal.
+        client.move_all_to_trash(&fs_path("/d/sub")).await.unwrap();
+        run(
+            &client,
+            &removals("/d/sub", Removals::Since(0)),
+            &Options::default().permissions(Choice::Old).force(true),
+        )
+        .await;
+        assert_eq!(names_and_inodes(&client, "/d/sub").await, (3, 1));
     };
     cluster.runtime().block_on(Box::pin(run_all));
     cluster.assert_clean();
