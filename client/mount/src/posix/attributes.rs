@@ -96,6 +96,7 @@ impl Update {
             | AttributeChange::Implicit
             | AttributeChange::Times { .. }
             | AttributeChange::SettingsOf(_)
+            | AttributeChange::Undoable
             | AttributeChange::Imported { .. }
             | AttributeChange::RequireInode(_)
             | AttributeChange::Versions(_)

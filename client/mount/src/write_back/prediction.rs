@@ -168,6 +168,7 @@ impl Tree {
             | AttributeChange::Implicit
             | AttributeChange::Times { .. }
             | AttributeChange::SettingsOf(_)
+            | AttributeChange::Undoable
             | AttributeChange::Imported { .. }
             | AttributeChange::Versions(_)
             | AttributeChange::RequireRevision(_)

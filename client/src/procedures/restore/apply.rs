@@ -24,6 +24,7 @@ fn turn((index, step): &(usize, Step)) -> (u8, isize) {
     let is_copy = matches!(step.origin, Origin::Trash(_, Some(_)));
     let waits = isize::from(is_copy) + isize::from(matches!(step.link, Some(Link::Restored(_))));
     match step.act {
+        Act::Move if step.is_late => (6, index.cast_signed()),
         Act::Move => (0, index.cast_signed()),
         Act::Remove if step.is_late => (3, 2 * depth - 1),
         Act::Remove => (1, 0),
@@ -164,6 +165,9 @@ impl Restore {
                 .push(AttributeChange::RequireAncestor { depth, directory });
         }
         options.no_symlinks = true;
+        if matches!(step.act, Act::Move | Act::Change) && client.is_upgraded() {
+            options.attributes.changes.push(AttributeChange::Undoable);
+        }
         let wanted = match (step.act, step.wanted.as_deref(), present, &step.origin) {
             (Act::Move, _, Some(moved), Origin::Stored(from)) => {
                 options.precondition = Some(Precondition::Absent);

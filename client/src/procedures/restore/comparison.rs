@@ -42,7 +42,7 @@ pub(super) fn is_setting(name: &str) -> bool {
 pub(super) enum Origin {
     /// It can be read at this path, and is copied by reference.
     Stored(FsPath),
-    /// It is moved out of the trash. The copy that stands for a hard link names its original.
+    /// It is moved out of the trash. The copy of an entry that lived on names its original.
     Trash(TrashRef, Option<FileVersion>),
     /// It is a directory in the trash, whose entries are moved one by one.
     Opened(TrashRef),
@@ -152,6 +152,8 @@ pub(super) struct Comparison<'a> {
     pub(super) pairs: BTreeMap<FsPath, Pair>,
     /// The directories that get their old paths back by a rename, in that order.
     pub(super) moves: Vec<(FsPath, FsPath)>,
+    /// The renames of an earlier restore that are undone after all other steps, in that order: from where, to where, and what.
+    pub(super) returns: Vec<(FsPath, FsPath, Metadata)>,
 }
 
 /// Returns the filter for all that a restore brings back.
@@ -221,6 +223,7 @@ impl<'a> Comparison<'a> {
             always_copies: false,
             pairs: BTreeMap::new(),
             moves: Vec::new(),
+            returns: Vec::new(),
         })
     }
 
@@ -435,6 +438,7 @@ impl<'a> Comparison<'a> {
                     && !has_newer
                     && holds_same(&self.client, (stored, path), "", (&found.entry, &present.entry)).await?
             }
+            (Some(present), Origin::Trash(_, Some(original))) => present.version() == *original,
             _ => false,
         };
         let last = match origin {

@@ -10,7 +10,7 @@ use crate::procedures::snapshot::diff_page;
 use crate::procedures::tree::place::remote_below;
 use crate::{Entry, Error, ErrorCode, FsPath, Ino, Metadata, snapshot_path};
 
-/// The most entries of a renamed directory that are copied. Unlike a rename, the trash can undo that.
+/// The most entries of a renamed directory that are copied. A larger one is renamed back.
 const COPIED_ENTRIES_MAX: u64 = 1000;
 
 /// A directory whose entries are still to be compared.
@@ -148,6 +148,7 @@ impl Comparison<'_> {
         });
         // A rename in a versioned directory would give each file a version anyway.
         if self.options.delete
+            && self.client.is_upgraded()
             && has_parent
             && let Some(Pair {
                 old: Some(old),
@@ -162,9 +163,6 @@ impl Comparison<'_> {
             && let Some(moved) = self.pairs.remove(&from)
         {
             self.pairs.entry(target.clone()).or_default().present = moved.present;
-            self.warn(&format!(
-                "{from} is renamed to {target}; to undo this restore, also rename it back"
-            ));
             self.moves.push((from, target.clone()));
             directory.present = Some(present);
         }

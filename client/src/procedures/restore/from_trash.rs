@@ -3,14 +3,15 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use gabion_protocol::messages::master::{HistoryPart, MetadataRead, Query, Response, TrashCause};
+use gabion_protocol::limits::DEPTH_MAX;
+use gabion_protocol::messages::master::{HistoryPart, MetadataRead, Query, Response, TrashCause, TrashOrigin};
 use gabion_protocol::previous::removed_directories;
 
 use super::Removals;
 use super::comparison::{Comparison, Old, Origin, Pair, Replaces, above, all, known, rebase};
 use crate::base::error::{Context as _, unpack};
 use crate::versions::split_version_position;
-use crate::{Error, ErrorCode, FsPath, KeptIn, Metadata, TrashEntry, TrashRef};
+use crate::{Error, ErrorCode, FsPath, Ino, KeptIn, Metadata, TrashEntry, TrashRef};
 
 /// The longest pause within one operation. A file server or a gateway is the same process for weeks.
 pub(super) const PAUSE_MS: i64 = 60_000;
@@ -23,6 +24,11 @@ fn was_removed(entry: &TrashEntry) -> bool {
         .origin
         .as_ref()
         .is_none_or(|origin| origin.cause == TrashCause::Removed)
+}
+
+/// Returns whether `entry` only records how a directory was before a restore changed or renamed it.
+pub(super) fn is_directory_record(entry: &TrashEntry) -> bool {
+    entry.entry.is_directory() && entry.origin.as_ref().is_some_and(TrashOrigin::is_record)
 }
 
 /// Keeps the `removals` of one operation, which are sorted from the newest on. It ends with the one that `is_last`, or else with the
@@ -66,7 +72,10 @@ impl Comparison<'_> {
             (false, false) => Replaces::Files,
         };
         let removed_ms = entry.removed_ms;
-        let state = self.describe_removals(vec![(entry, reference)]).await?;
+        let is_record = |(entry, _): &Removal| is_directory_record(entry) && self.is_in_place();
+        let (records, removals) = [(entry, reference)].into_iter().partition(is_record);
+        let mut state = self.describe_removals(removals).await?;
+        self.add_records(&mut state, records).await?;
         self.add(state, |_| (KeptIn::Trash, removed_ms)).await?;
         let is_missing = |above: &FsPath| self.pairs.get(above).is_some_and(|pair| pair.present.is_none());
         if let Some(missing) = above(&self.target).filter(is_missing).last()
@@ -115,7 +124,11 @@ impl Comparison<'_> {
         );
         let freed = BTreeSet::from_iter(freed.into_iter().filter(|_| at_ms.is_some()));
         let is_freed = |path: &FsPath| freed.contains(path) || above(path).any(|above| freed.contains(&above));
-        removals.retain(|(entry, _)| self.options.force || was_removed(entry) || is_freed(&entry.path));
+        let is_wanted = |entry: &TrashEntry| self.options.force || which == Removals::With(entry.id.ino);
+        removals.retain(|(entry, _)| match is_directory_record(entry) {
+            true => is_wanted(entry) && self.is_in_place(),
+            false => is_wanted(entry) || was_removed(entry) || is_freed(&entry.path),
+        });
         removals.sort_by_key(|(entry, _)| Reverse(entry.id.removed));
         match which {
             Removals::Last => keep_operation(&mut removals, |entry| is_gone && entry.path == *path),
@@ -123,6 +136,7 @@ impl Comparison<'_> {
             Removals::All | Removals::Since(_) => {}
         }
         let versions = self.removed_versions(which, &mut removals).await?;
+        let records = Vec::from_iter(removals.extract_if(.., |(entry, _)| is_directory_record(entry)));
         // Each path gets its newest removal, or its first one since the time.
         if at_ms.is_some() || which == Removals::Last && self.options.force {
             removals.reverse();
@@ -134,16 +148,14 @@ impl Comparison<'_> {
                 chosen.entry(removal.0.path.clone()).or_insert(removal);
             }
         }
-        let mut times = BTreeMap::from_iter(
-            chosen
-                .iter()
-                .map(|(path, (entry, _))| (path.clone(), (KeptIn::Trash, entry.removed_ms))),
-        );
+        let time = |(entry, _): &Removal| (entry.path.clone(), (KeptIn::Trash, entry.removed_ms));
+        let mut times = BTreeMap::from_iter(records.iter().chain(chosen.values()).map(time));
         let (left, is_old) = (
-            total - chosen.len(),
+            total - chosen.len() - records.len(),
             chosen.values().any(|(entry, _)| entry.origin.is_none()),
         );
         let mut state = self.describe_removals(Vec::from_iter(chosen.into_values())).await?;
+        self.add_records(&mut state, records).await?;
         for (path, old, removed_ms) in versions {
             times.entry(path.clone()).or_insert((KeptIn::Versions, removed_ms));
             state.entry(path).or_insert(Some(old));
@@ -173,6 +185,59 @@ impl Comparison<'_> {
         })
         .await?;
         self.open_trees().await
+    }
+
+    /// Adds what undoes the changes and renames of directories that `records` describe, which are sorted from the newest on. A
+    /// directory that has been removed since is left as it is.
+    async fn add_records(
+        &mut self,
+        state: &mut BTreeMap<FsPath, Option<Old>>,
+        records: Vec<Removal>,
+    ) -> Result<(), Error> {
+        let mut changed = Vec::new();
+        for (entry, reference) in records {
+            let Some(TrashOrigin {
+                cause,
+                original: Some(original),
+                ..
+            }) = entry.origin
+            else {
+                continue;
+            };
+            let Some((path, found)) = self.find_directory(original.ino).await? else {
+                continue;
+            };
+            if cause == TrashCause::Changed {
+                if path == entry.path && !state.contains_key(&path) {
+                    changed.push((entry, reference));
+                }
+            } else if path != entry.path && !state.contains_key(&entry.path) {
+                // If it was renamed several times, it goes to its first path.
+                self.returns.retain(|(from, ..)| *from != path);
+                state.insert(entry.path.clone(), None);
+                self.returns.push((path, entry.path, found));
+            }
+        }
+        state.extend(self.describe_removals(changed).await?);
+        Ok(())
+    }
+
+    /// Returns the directory `ino` and its present path, if it has one.
+    async fn find_directory(&self, ino: Ino) -> Result<Option<(FsPath, Metadata)>, Error> {
+        let (mut way, mut next) = (Vec::new(), Some(ino));
+        while let Some(ino) = next.filter(|ino| *ino != Ino::ROOT && way.len() <= DEPTH_MAX) {
+            let Some(found) = known(self.inode(ino).await)? else {
+                return Ok(None);
+            };
+            way.push(found.entry.name);
+            next = found.parent;
+        }
+        let path = way
+            .iter()
+            .rev()
+            .try_fold(FsPath::root(), |path, name| path.join(name))?;
+        let found = known(self.stat(&path).await)?.flatten();
+        Ok(found.filter(|found| found.entry.ino == ino).map(|found| (path, found)))
     }
 
     /// Returns the entries that have left the source since `at_ms`.
@@ -292,8 +357,9 @@ impl Comparison<'_> {
     /// Adds the entries of each directory in the trash that cannot come back in one step. One that is merged into an existing directory
     /// cannot, and neither can one whose files need versions. The others bring their entries along, which then count as present.
     pub(super) async fn open_trees(&mut self) -> Result<(), Error> {
-        let is_tree =
-            |old: &Old| old.found.entry.is_directory() && matches!(old.origin, Origin::Trash(..)) && !old.is_parent;
+        let is_tree = |old: &Old| {
+            old.found.entry.is_directory() && matches!(old.origin, Origin::Trash(_, None)) && !old.is_parent
+        };
         let trees = self
             .pairs
             .iter()

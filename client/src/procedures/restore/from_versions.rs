@@ -8,7 +8,7 @@ use gabion_protocol::process::wall_ms;
 
 use super::Removals;
 use super::comparison::{Comparison, Old, Origin, Replaces, above, filter, known};
-use super::from_trash::{PAUSE_MS, Removal};
+use super::from_trash::{PAUSE_MS, Removal, is_directory_record};
 use crate::procedures::tree::lookup::is_absent;
 use crate::procedures::tree::place::remote_below;
 use crate::versions::{VERSIONS_DIRECTORY, VersionId, VersionPage, Versioning, archived_path, existed_since_ms};
@@ -216,7 +216,7 @@ impl Comparison<'_> {
         let mut removals = self.removals_since(at_ms).await?;
         removals.retain(|(removed, _)| {
             let has_data = removed.entry.length > 0 && removed.entry.target().is_none();
-            !has_data && state.get(&removed.path).is_none_or(Option::is_none)
+            !has_data && !is_directory_record(removed) && state.get(&removed.path).is_none_or(Option::is_none)
         });
         // A path keeps the last of its entries, which must be the first removal.
         removals.sort_by_key(|(removed, _)| std::cmp::Reverse(removed.id.removed));

@@ -56,7 +56,7 @@ pub struct Step {
     /// The entry as its origin has it, if its attributes differ from the wanted ones.
     pub(super) original: Option<Box<Metadata>>,
     pub(super) link: Option<Link>,
-    /// Whether it waits for other steps, because they put the present entry at the path where the plan has seen it.
+    /// Whether it waits for other steps, because they bring back the tree that holds its entry, or work inside the one that it moves.
     pub(super) is_late: bool,
 }
 
@@ -72,6 +72,13 @@ impl Step {
             original: None,
             link: None,
             is_late: false,
+        }
+    }
+
+    fn rename(from: &FsPath, to: &FsPath, moved: Option<&Metadata>) -> Self {
+        Self {
+            origin: Origin::Stored(from.clone()),
+            ..Self::new(Act::Move, to, moved)
         }
     }
 
@@ -132,11 +139,7 @@ pub(super) fn decide(of: &Comparison<'_>) -> Result<Restore, Error> {
         narrowing: Narrowing::new(of),
     };
     for (from, to) in &of.moves {
-        let moved = Step::new(Act::Move, to, of.pairs[to].present.as_ref());
-        planner.push(Step {
-            origin: Origin::Stored(from.clone()),
-            ..moved
-        });
+        planner.push(Step::rename(from, to, of.pairs[to].present.as_ref()));
     }
     for (path, pair) in of.pairs.iter().filter(|(_, pair)| pair.is_same) {
         if let Some(old) = pair.old.as_ref().filter(|old| links(&old.found) > 1) {
@@ -160,6 +163,18 @@ pub(super) fn decide(of: &Comparison<'_>) -> Result<Restore, Error> {
     }
     for (path, pair) in &of.pairs {
         planner.plan(path, pair)?;
+    }
+    for (from, to, moved) in &of.returns {
+        if of.pairs[to].present.is_some() || of.pairs[to].old.is_some() {
+            let message = format!("cannot rename {from} back to {to}: that path is taken");
+            let error = Error::refused(ErrorCode::Exists, message, "rename the entry that is in the way first");
+            planner.restore.conflicts.push((to.to_string(), error));
+        } else {
+            planner.push(Step {
+                is_late: true,
+                ..Step::rename(from, to, Some(moved))
+            });
+        }
     }
     Ok(planner.finish())
 }
@@ -344,9 +359,9 @@ impl<'a> Planner<'a> {
         let mut wanted = present.clone();
         if !old.is_parent && !is_chosen && !is_foreign {
             let restored = self.narrowing.wanted(of.options, path, (pair, old), false)?;
-            if matches!(old.origin, Origin::Stored(_)) {
+            if matches!(old.origin, Origin::Stored(_) | Origin::Trash(_, Some(_))) {
                 let extended = &mut wanted.attributes.extended;
-                // Nothing would keep the newer attributes of a directory or a linked file, so they stay unless newer entries go too.
+                // The newer attributes of a directory or a linked file stay, unless newer entries go too.
                 extended
                     .retain(|(name, _)| is_setting(name) || !of.options.delete && restored.attribute(name).is_none());
                 extended.extend(

@@ -8,7 +8,7 @@
 //! | module | subject |
 //! |---|---|
 //! | `mutations` | lists of edits that carry their sender's time |
-//! | `restores` | taking an entry out of the trash, and the times and settings of a restored entry |
+//! | `restores` | taking an entry out of the trash, the times and settings of a restored entry, and what undoes a restore |
 //! | `sharing` | copying a range into an existing file by reference |
 //! | `version_actions` | deleting a version, adding a delete marker, and the steps of large moves and restores |
 
@@ -96,6 +96,9 @@ pub(crate) fn apply(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, wall_ms: i
     };
     if let Some((file, _)) = kept {
         unlinked::keep_open(tx, file);
+    }
+    if let Some(path) = &target.path {
+        restores::prepare_undo(tx, edit, path)?;
     }
     tx.command.edit.original = Original::among(&edit.options.attributes.changes);
     let mut applied = act(tx, session, edit, &target, wall_ms)?;

@@ -4,19 +4,20 @@ use gabion_protocol::access::Right;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::HARD_LINKS_MAX;
 use gabion_protocol::messages::master::{
-    AttributeChange, AttributeFilter, AuditAction, Computed, TrashOrigin, TrashRef,
+    AttributeChange, AttributeFilter, AuditAction, Computed, Edit, EditAction, TrashCause, TrashOrigin, TrashRef,
 };
 use gabion_protocol::path::FsPath;
 
 use crate::access::inodes;
+use crate::access::paths::Need;
 use crate::features::policies;
 use crate::features::versions::successors;
 use crate::files::changes;
 use crate::history::lookup;
 use crate::namespace::snapshots::{self, ResolvedEntry};
-use crate::namespace::symlinks::FinalSymlink;
+use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::namespace::trashed_trees::Found;
-use crate::namespace::{audit, entries, names, quotas, trash};
+use crate::namespace::{audit, entries, names, quotas, trash, trash_rule};
 use crate::read::metadata;
 use crate::store::key::{self, Dentry, DentryKey, Inode, InodeKey};
 use crate::store::reply::{Outcome, Refusal};
@@ -84,6 +85,7 @@ fn original(tx: &Tx<'_>, found: &Found) -> Result<Option<(Ino, Inode)>, RowsErro
     if let Some(version) = origin.and_then(|origin| origin.original)
         && let Some(inode) = tx.get(&InodeKey(version.ino))?
         && inode.generation == version.generation
+        && !inode.is_directory()
         && inode.names().count() < HARD_LINKS_MAX
         && names::hangs_under_root(tx.rows(), &inode)?
         && inodes::allows(tx.rows(), version.ino, Right::Write)?
@@ -98,6 +100,22 @@ fn discard(tx: &mut Tx<'_>, found: &Found, (from, to): (&FsPath, &FsPath)) -> Re
     let (inode, weight) = trash::take(tx, found)?;
     audit::record(tx, AuditAction::Restore, (from, Some(to)), weight)?;
     Ok(entries::release(tx, found.ino, inode, from)?)
+}
+
+/// Keeps what is needed to undo `edit`, if that asks for it. `place` is its path without symlinks.
+pub(super) fn prepare_undo(tx: &mut Tx<'_>, edit: &Edit, place: &FsPath) -> Result<(), ApplyError> {
+    let (path, cause) = match &edit.action {
+        _ if !edit.options.attributes.changes.contains(&AttributeChange::Undoable) => return Ok(()),
+        EditAction::Update => (place.clone(), TrashCause::Changed),
+        EditAction::Rename { from_base, from, .. } => {
+            let from = names::absolute(tx.rows(), *from_base, from)?;
+            let from = symlinks::resolve_writable(tx.rows(), &from, FinalSymlink::Keep, Need::Name)?;
+            (from, TrashCause::Renamed)
+        }
+        _ => return Err(Refusal::Malformed.into()),
+    };
+    let ino = names::find(tx.rows(), &path)?.ino;
+    trash_rule::keep_record(tx, (&path, ino), cause)
 }
 
 /// Applies those `changes` of the inode `ino` that only restores make.

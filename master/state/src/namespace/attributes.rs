@@ -136,6 +136,7 @@ fn apply(
         | AttributeChange::Implicit
         | AttributeChange::Times { .. }
         | AttributeChange::SettingsOf(_)
+        | AttributeChange::Undoable
         | AttributeChange::Imported { .. }
         | AttributeChange::RequireInode(_)
         | AttributeChange::Versions(_) => {}

@@ -15,9 +15,9 @@ use gabion_protocol::path::FsPath;
 
 use super::symlinks::{self, FinalSymlink};
 use super::totals::Weight;
-use super::trash_rows::count;
+use super::trash_rows::{count, is_directory_record};
 pub(crate) use super::trash_rows::{path_key, terms, total};
-use super::trashed_trees::{self, Found};
+use super::trashed_trees::{self, Found, REMOVALS_MAX};
 use super::{audit, entries, names, trash_guards, trash_rule, unlinked};
 use crate::access::paths::{self, Need};
 use crate::history::{lookup, trail};
@@ -118,8 +118,12 @@ fn newest_of(rows: &dyn Rows, path: &FsPath) -> Result<Option<Ino>, RowsError> {
     if !paths::allows(rows, Need::READ, path) {
         return Ok(None);
     }
-    let newest = key::scan_prefix::<TrashPathKey>(rows, &TrashPathKey::prefix(path.clone()), 1)?;
-    Ok(newest.first().map(|(_, removed)| removed.ino))
+    for (_, removed) in key::scan_prefix::<TrashPathKey>(rows, &TrashPathKey::prefix(path.clone()), REMOVALS_MAX)? {
+        if !is_directory_record(rows, removed.ino)? {
+            return Ok(Some(removed.ino));
+        }
+    }
+    Ok(None)
 }
 
 /// Returns the former contents of the file at `path` that are listed under its other hard links, the oldest first. A write does not

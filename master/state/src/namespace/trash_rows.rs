@@ -87,6 +87,13 @@ fn next_number(tx: &Tx<'_>, path: &FsPath) -> Result<Revision, RowsError> {
     Ok(newest.map_or_else(|| tx.moment(), |(row, _)| Revision(row.removed.0.0 + 1)))
 }
 
+/// Returns whether the entry `ino` is the empty copy of a directory that a restore has changed or renamed. That never counts as an
+/// earlier state of its path.
+pub(crate) fn is_directory_record(rows: &dyn Rows, ino: Ino) -> Result<bool, RowsError> {
+    let origin = key::get(rows, &TrashKey(ino))?.and_then(|kept| kept.origin);
+    Ok(origin.is_some_and(|origin| origin.is_record()) && key::require(rows, &key::InodeKey(ino))?.is_directory())
+}
+
 /// Returns the key of a removal in the index by path.
 pub(crate) fn path_key(kept: &TrashRecord) -> TrashPathKey {
     TrashPathKey {

@@ -15,7 +15,7 @@ use super::{audit, entries, names, trash_guards, unlinked};
 use crate::history::lookup;
 use crate::migrate::levels::Added;
 use crate::store::hooks::{Departure, WHOLE_FILE};
-use crate::store::key::{ExtentKey, Inode, InodeKey};
+use crate::store::key::{AttributesKey, ExtentKey, Inode, InodeKey, Total, TotalKey};
 use crate::store::reply::Refusal;
 use crate::store::rows::RowsError;
 use crate::store::tx::{ApplyError, Tx};
@@ -157,6 +157,16 @@ pub(super) fn copy_content(
     )?)
 }
 
+/// Keeps a copy of `ino`, which a restore is about to change at `path` or to rename.
+pub(crate) fn keep_record(tx: &mut Tx<'_>, (path, ino): (&FsPath, Ino), cause: TrashCause) -> Result<(), ApplyError> {
+    let inode = tx.require(&InodeKey(ino))?;
+    if trash_rows::terms(tx.rows())?.keep_ms > 0 && !path.is_root() && can_copy(tx, &inode) {
+        let directory = directory_of(tx, path, &inode)?;
+        insert_copy(tx, Departed { path, directory, cause }, (ino, &inode), wall_ms(tx))?;
+    }
+    Ok(())
+}
+
 /// Returns the cause under which the trash may want a copy before a write that replaces these ranges.
 fn cause_of_write(tx: &Tx<'_>, file: Ino, replaced: &[(u64, u64)]) -> Result<Option<TrashCause>, RowsError> {
     if !tx.is_upgraded() || replaced.iter().all(|(from, to)| from >= to) {
@@ -210,6 +220,12 @@ fn insert_copy(
     let chosen = tx.is_upgraded().then(|| tx.command.edit.chosen_ino.take()).flatten();
     let (number, mut copy) = entries::duplicate(tx, ino, inode, departed.path)?;
     tx.command.edit.chosen_ino = tx.command.edit.chosen_ino.or(chosen);
+    if copy.is_directory() {
+        // It must not pass for the bucket that its original may be.
+        let attributes = tx.get(&AttributesKey(number))?.unwrap_or_default();
+        tx.put_attributes(number, attributes.without_s3());
+        tx.put(&TotalKey(number), &Total::default());
+    }
     let generation = inode.generation;
     if tx.is_upgraded() {
         // A gateway trusts a stored ETag only at generation 0.
@@ -217,7 +233,11 @@ fn insert_copy(
     }
     let since: Option<StateTime> = match departed.cause {
         TrashCause::Truncated => inode.placed,
-        TrashCause::Removed | TrashCause::Replaced | TrashCause::Overwritten => inode.born,
+        TrashCause::Removed
+        | TrashCause::Replaced
+        | TrashCause::Overwritten
+        | TrashCause::Changed
+        | TrashCause::Renamed => inode.born,
     };
     let original = Some(FileVersion { ino, generation });
     trash_rows::insert(tx, departed, (number, copy), (original, since), wall_ms)?;

@@ -132,6 +132,7 @@ fn holding(rows: &dyn Rows, ino: Ino, replicas: u8, keep_ms: u64) -> Result<Hold
 
 fn lifetime(origin: &TrashOrigin, keep_ms: u64) -> Lifetime {
     match (origin.lived_ms, origin.cause) {
+        (_, TrashCause::Changed | TrashCause::Renamed) => Lifetime::Fleeting,
         (None, _) | (_, TrashCause::Overwritten) => Lifetime::Long,
         (Some(..FLEETING_MS), _) => Lifetime::Fleeting,
         (Some(ms), _) if ms >= keep_ms => Lifetime::Long,

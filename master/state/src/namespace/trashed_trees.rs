@@ -16,7 +16,7 @@ use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::{ApplyError, Tx};
 
 /// The most removals of one path that a search examines, from the newest on.
-const REMOVALS_MAX: usize = 100;
+pub(super) const REMOVALS_MAX: usize = 100;
 
 /// An inode in the trash.
 pub(crate) struct Found {
@@ -41,6 +41,7 @@ pub(crate) fn search(rows: &dyn Rows, path: &FsPath, at_ms: Option<i64>) -> Resu
             let removal = key::require(rows, &TrashKey(top.ino))?;
             if removal.deadline > now
                 && at_ms.is_none_or(|at_ms| removal.removed_ms >= at_ms)
+                && !trash_rows::is_directory_record(rows, top.ino)?
                 && let Some((ino, entry)) = descend(rows, top.ino, &names[depth..])?
             {
                 all.push(Found { ino, entry, removal });

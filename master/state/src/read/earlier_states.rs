@@ -226,6 +226,9 @@ impl Search<'_> {
     }
 
     fn add_trashed(&mut self, store: Store, ino: Ino, path: FsPath, removal: TrashRecord) -> Result<(), RowsError> {
+        if crate::namespace::trash_rows::is_directory_record(self.rows, ino)? {
+            return Ok(());
+        }
         let Some(metadata) = self.describe_kept(&Place::read(self.rows, ino, None)?, &path)? else {
             return Ok(());
         };
@@ -235,7 +238,13 @@ impl Search<'_> {
             path,
             event: match origin.map(|origin| origin.cause) {
                 Some(TrashCause::Removed) | None => HistoryEvent::Removed,
-                Some(TrashCause::Replaced | TrashCause::Truncated | TrashCause::Overwritten) => HistoryEvent::Replaced,
+                Some(
+                    TrashCause::Replaced
+                    | TrashCause::Truncated
+                    | TrashCause::Overwritten
+                    | TrashCause::Changed
+                    | TrashCause::Renamed,
+                ) => HistoryEvent::Replaced,
             },
             time_ms: removal.removed_ms,
             revision: origin.map_or(removal.removed.0, |origin| origin.revision),

@@ -132,6 +132,7 @@ fn golden_restores() {
     let settings = master::AttributeChange::SettingsOf(FsPath::root());
     assert_eq!(lines("", &[times, settings]), [" 0e02030405", " 0f012f"]);
     assert_eq!(lines("", &[master::AttributeChange::DropSetgid]), [" 10"]);
+    assert_eq!(lines("", &[master::AttributeChange::Undoable]), [" 11"]);
     assert_eq!(
         lines("", &[master::MetadataRead::ListTrashed { after: None }]),
         [" 0600"]

@@ -104,6 +104,9 @@ pub enum AttributeChange {
     SettingsOf(FsPath),
     /// Clears the setgid bit, even if the group may not execute the file. This needs feature level 6.
     DropSetgid,
+    /// In an update or a rename, leaves a copy of the entry in the trash, so that the edit can be undone. The copy of a directory is
+    /// empty. This needs feature level 6.
+    Undoable,
 }
 
 impl From<VersionChange> for AttributeChange {

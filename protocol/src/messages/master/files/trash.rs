@@ -94,6 +94,10 @@ pub enum TrashCause {
     /// A key that may not empty the trash has restored something, and then overwritten this file in place. The entry is a copy of the
     /// file's former content.
     Overwritten,
+    /// A restore has changed its permissions or attributes. The entry is a copy with the former ones, and that of a directory is empty.
+    Changed,
+    /// A restore has renamed it. The entry is such a copy too.
+    Renamed,
 }
 
 impl std::fmt::Display for TrashCause {
@@ -103,6 +107,8 @@ impl std::fmt::Display for TrashCause {
             Self::Replaced => "replaced",
             Self::Truncated => "truncated",
             Self::Overwritten => "overwritten",
+            Self::Changed => "changed",
+            Self::Renamed => "renamed",
         })
     }
 }
@@ -130,6 +136,14 @@ pub struct TrashOrigin {
     pub lived_ms: Option<u64>,
     /// The modification time that the directory had before.
     pub directory_modified: Option<super::posix::FileTime>,
+}
+
+impl TrashOrigin {
+    /// Returns whether the entry only records how its original was before a restore changed or renamed that.
+    #[must_use]
+    pub fn is_record(&self) -> bool {
+        matches!(self.cause, TrashCause::Changed | TrashCause::Renamed)
+    }
 }
 
 /// The local program on whose behalf a mount makes a change **[format]**.
