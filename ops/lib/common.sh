@@ -27,8 +27,8 @@ use_target_dir() {
     # This tells backup programs to skip the directory. Cargo writes it only into a directory that it creates itself.
     echo 'Signature: 8a477f597d28d172789f06886806bc55' >"$target_dir/CACHEDIR.TAG"
   fi
-  # The deepest fingerprints are those of ops/fuzz, in fuzz/PLATFORM/PROFILE.
-  find "$target_dir/" -maxdepth 5 -path '*/.fingerprint/gabion-*' -prune -exec rm -r {} +
+  # The deepest build directory is that of ops/fuzz, in fuzz/PLATFORM/PROFILE.
+  find "$target_dir/" -maxdepth 5 -regex '.*/build/gabion[^/]*' -prune -exec rm -r {} +
   printf '%s\n' "$checkout" >"$record"
 }
 

@@ -29,7 +29,7 @@ build_release() (
   say "building release $commit in $target (first run only)"
   # Cargo compares only modification times, and two releases have the same version. It would take one's crates for the
   # other's, so Gabion's own crates are always compiled again.
-  rm -rf "$build" "$target"/released/{.fingerprint/gabion-*,deps/*gabion*,gabion*}
+  rm -rf "$build" "$target"/released/{build/gabion*,gabion*}
   mkdir -p "$build/source" "$build/programs" || return
   git -C "$top" archive "$commit" | tar -x -C "$build/source" || return
   # This reuses the checkout's RocksDB if the release has the same version of it.

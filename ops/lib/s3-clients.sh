@@ -31,7 +31,7 @@ s3_conda_packages=(awscli=2.36.47 minio-client=2025.08.13.08.35.41 opentofu=1.11
   nginx=1.31.1 terraform-provider-aws=6.46.0)
 s3_python_packages=('boto3[crt]==1.45.8' 'deltalake==1.7.0' 'django==5.2.20' 'django-storages==1.14.6' 'duckdb==1.5.5'
   'duckdb-extension-httpfs==1.5.5' 'polars==2.2.0')
-s3_node_packages=(@aws-sdk/client-s3@3.1194.0 @aws-sdk/lib-storage@3.1193.0 @aws-sdk/s3-request-presigner@3.1184.0)
+s3_node_packages=(@aws-sdk/client-s3@3.1203.0 @aws-sdk/lib-storage@3.1203.0 @aws-sdk/s3-request-presigner@3.1203.0)
 
 recent_s3_clients() {
   local dir=$target_dir-s3-clients

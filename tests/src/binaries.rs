@@ -23,8 +23,10 @@ pub fn unshipped_binary(name: &str) -> PathBuf {
 
 fn own_build() -> PathBuf {
     let test = std::env::current_exe().expect("a running program has a path");
-    let build = test.ancestors().nth(2);
-    build.expect("test programs are in target/PROFILE/deps").to_owned()
+    let build = test.ancestors().nth(5);
+    build
+        .expect("test programs are in target/PROFILE/build/PACKAGE/HASH/out")
+        .to_owned()
 }
 
 fn existing(path: PathBuf) -> PathBuf {

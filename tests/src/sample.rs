@@ -251,7 +251,7 @@ mod tests {
     fn no_two_stretches_are_alike() {
         let long = bytes(1, 3 * WORD_REPEATED as u64 + 1);
         assert_eq!(long.len(), 3 * WORD_REPEATED + 1);
-        let stretches: Vec<_> = long.chunks_exact(WORD_REPEATED).collect();
+        let stretches: Vec<_> = long.as_chunks::<WORD_REPEATED>().0.iter().collect();
         assert!(stretches[0] != stretches[1] && stretches[1] != stretches[2]);
         assert_ne!(bytes(2, 20), bytes(3, 20));
         assert_eq!(bytes(2, 20)[..7], bytes(2, 20)[13..]);

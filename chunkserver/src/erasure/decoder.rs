@@ -201,7 +201,7 @@ impl<'a> Decoder<'a> {
             .min((offset + 1).next_multiple_of(SHARD_ALIGNMENT))
             .min(length);
         let part = match self.index() {
-            Some(index) => Some((index, offset..end)).filter(|_| offset < end && !layout.is_parity(index)),
+            Some(index) => (offset < end && !layout.is_parity(index)).then_some((index, offset..end)),
             None => layout.parts(offset..end).next(),
         };
         let Some((index, range)) = part else {

@@ -4,7 +4,7 @@ use std::fmt;
 
 use jiff::civil::DateTime;
 use jiff::tz::{AmbiguousOffset, TimeZone};
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 use serde::{Serialize, Serializer};
 
 /// A time in milliseconds since 1970, written as one word in RFC 3339. People see it in the local zone, and JSON has it in UTC.
@@ -84,7 +84,7 @@ fn parse_in(text: &str, zone: impl FnOnce() -> Result<TimeZone, String>) -> Resu
 }
 
 fn format_in(millis_since_1970: i64, zone: TimeZone) -> String {
-    Zoned::new(clamped(millis_since_1970), zone)
+    ZonedDateTime::new(clamped(millis_since_1970), zone)
         .strftime("%F %T%:z")
         .to_string()
 }

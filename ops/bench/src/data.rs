@@ -64,7 +64,7 @@ impl Scratch {
         let mut next = random(1);
         let mut packet = vec![0; PACKET_BYTES];
         for _ in 0..bytes / PACKET_BYTES as u64 {
-            for word in packet.chunks_exact_mut(8) {
+            for word in packet.as_chunks_mut::<8>().0 {
                 word.copy_from_slice(&next().to_be_bytes());
             }
             file.write_all(&packet)?;

@@ -3,9 +3,9 @@
 //!
 //! The servers for the degraded downloads are in maintenance while they are down, so that repair does not heal the file meanwhile.
 
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+use walkdir::os::unix::MetadataExt as _;
 
 use anyhow::{Context, Result, ensure};
 use futures_util::future::try_join_all;

@@ -2,9 +2,9 @@
 //! they take to serve again after all of them were killed.
 
 use std::collections::HashSet;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+use walkdir::os::unix::MetadataExt as _;
 
 use anyhow::{Context, Result, ensure};
 use gabion_client::terminal::Columns;

@@ -7,3 +7,6 @@
 
 pub mod program;
 pub mod verify;
+
+// These only choose features. Cargo.toml says why.
+use {num_traits as _, regex_syntax as _, zerocopy as _};

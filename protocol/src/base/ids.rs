@@ -236,16 +236,22 @@ macro_rules! random_id {
 
 random_id!(
     /// The id of a cluster, drawn when its keys are made. Nothing of another cluster is ever accepted.
-    ClusterId, 16, "a cluster id of 32 hexadecimal digits"
+    ClusterId,
+    16,
+    "a cluster id of 32 hexadecimal digits"
 );
 random_id!(
     /// Identifies one life of a disk or process directory, so that a copied or emptied directory is told apart from the
     /// original.
-    Incarnation, 16, "an incarnation of 32 hexadecimal digits"
+    Incarnation,
+    16,
+    "an incarnation of 32 hexadecimal digits"
 );
 random_id!(
     /// The id of one disk of a chunkserver, drawn when its directory is first used.
-    DiskId, 16, "a disk id of 32 hexadecimal digits"
+    DiskId,
+    16,
+    "a disk id of 32 hexadecimal digits"
 );
 
 /// The identity of one client for exactly-once commands: the state time at which it opened the session, and a random

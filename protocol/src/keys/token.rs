@@ -162,7 +162,7 @@ mod tests {
         let key = Key::from_bytes([9; 32]);
         let token = Token::sign(grant(), &key);
         assert!(token.check(ServerId(3), &key, Mode::Write, StateTime(999)).is_ok());
-        let bytes = postcard::to_stdvec(&token).unwrap();
+        let bytes = postcard::to_vec(&token).unwrap();
         for bit in 0..bytes.len() * 8 {
             let mut bytes = bytes.clone();
             bytes[bit / 8] ^= 1 << (bit % 8);
@@ -208,7 +208,7 @@ mod tests {
 
     #[test]
     fn golden_token() {
-        let bytes = postcard::to_stdvec(&Token::sign(grant(), &Key::from_bytes([9; 32]))).unwrap();
+        let bytes = postcard::to_vec(&Token::sign(grant(), &Key::from_bytes([9; 32]))).unwrap();
         assert_eq!(bytes[..12], [0, 1, 42, 1, 7, 3, 1, 5, 6, 0xe8, 7, bytes[11]]);
         assert_eq!(bytes.len(), 11 + MAC_BYTES);
     }

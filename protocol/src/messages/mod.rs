@@ -18,6 +18,9 @@ pub mod master;
 #[cfg(test)]
 mod golden;
 
+use std::convert::Infallible;
+
+use postcard::{DeserializerError, UnexpectedEnd};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -33,9 +36,12 @@ pub enum Retired {}
 /// Why bytes could not be decoded as a message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
+    /// The bytes end in the middle of the message.
+    #[error("the message ends unexpectedly")]
+    Truncated,
     /// postcard refuses the bytes.
     #[error("the message is malformed: {0}")]
-    Malformed(postcard::Error),
+    Malformed(DeserializerError<UnexpectedEnd, Infallible>),
     /// This many bytes follow the message.
     #[error("the message has {0} unexpected trailing bytes")]
     Trailing(usize),
@@ -64,15 +70,17 @@ struct Output(Vec<u8>);
 
 impl postcard::ser_flavors::Flavor for Output {
     type Output = Vec<u8>;
+    type PushError = Infallible;
+    type FinalizeError = Infallible;
 
     #[inline]
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+    fn try_push(&mut self, byte: u8) -> Result<(), Infallible> {
         self.0.push(byte);
         Ok(())
     }
 
     #[inline]
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+    fn try_extend(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
         match *bytes {
             [a] => self.0.push(a),
             [a, b] => self.0.extend_from_slice(&[a, b]),
@@ -82,17 +90,19 @@ impl postcard::ser_flavors::Flavor for Output {
         Ok(())
     }
 
-    fn finalize(self) -> postcard::Result<Vec<u8>> {
+    fn finalize(self) -> Result<Vec<u8>, Infallible> {
         Ok(self.0)
     }
 }
 
 /// Decodes `bytes` as one message of type `T`, and refuses anything that follows it.
 ///
-/// [`DecodeError::Malformed`] if postcard refuses the bytes, [`DecodeError::Trailing`] if more bytes follow the
-/// message. A vector's declared length allocates no more than the bytes at hand allow, as postcard caps its hints.
+/// A vector's declared length allocates no more than the bytes at hand allow, as postcard caps its hints.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
-    let (message, rest) = postcard::take_from_bytes(bytes).map_err(DecodeError::Malformed)?;
+    let (message, rest) = postcard::take_from_bytes(bytes).map_err(|error| match error {
+        DeserializerError::Decode(postcard::DecodeError::Pop(_)) => DecodeError::Truncated,
+        error => DecodeError::Malformed(error),
+    })?;
     if rest.is_empty() {
         Ok(message)
     } else {

@@ -116,7 +116,7 @@ impl Site {
             .gauge("gabion_ready", "1 if the server is ready, as reported by /ready")
             .is(self.readiness().is_ok());
         if let Some(https) = &self.https {
-            let expiry = https.expiry().duration_since(SystemTime::UNIX_EPOCH);
+            let expiry = Duration::try_from(https.expiry().as_duration());
             scrape
                 .gauge(
                     "gabion_http_certificate_expiry_timestamp_seconds",

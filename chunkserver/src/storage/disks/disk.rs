@@ -563,7 +563,7 @@ impl Disk {
     pub(crate) fn count_dropped(&self) {
         let less = |count: u64| count.checked_sub(1);
         // The count stays at zero if a failed commit has left a record that was never counted.
-        let _ = self.chunks.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
+        let _ = self.chunks.try_update(Ordering::Relaxed, Ordering::Relaxed, less);
     }
 
     /// Adds a chunk that was sealed to the inventory and the byte count.

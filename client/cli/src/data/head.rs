@@ -19,7 +19,7 @@ pub(crate) async fn run(context: &Context, head: Head) -> Result<(), Failure> {
     each(&paths, &mut tally, async |path| {
         let title = format!("{gap}==> {} <==\n", text::printable(path.as_str()));
         gap = "\n";
-        let title = Some(title).filter(|_| paths.len() > 1);
+        let title = (paths.len() > 1).then_some(title);
         context.until_stopped(show(context, &head, path, title)).await
     })
     .await;

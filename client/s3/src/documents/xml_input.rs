@@ -45,7 +45,7 @@ pub(crate) fn parse(document: &[u8], root: &str) -> S3Result<Option<Element>> {
             Event::Start(_) if elements == ELEMENTS_MAX => return Err(malformed("it has too many elements")),
             Event::Start(tag) => {
                 parents.push(std::mem::take(&mut current));
-                current.name = String::from_utf8_lossy(tag.local_name().into_inner()).into_owned();
+                current.name = tag.local_name().into_inner().to_owned();
                 elements += 1;
             }
             Event::End(_) => {
@@ -59,13 +59,12 @@ pub(crate) fn parse(document: &[u8], root: &str) -> S3Result<Option<Element>> {
                 let closed = std::mem::replace(&mut current, parent);
                 current.children.push(closed);
             }
-            Event::Text(piece) => *text += &piece.xml_content(version).map_err(malformed)?,
-            Event::CData(piece) => *text += &piece.xml_content(version).map_err(malformed)?,
+            Event::Text(piece) => *text += &piece.xml_content(version),
+            Event::CData(piece) => *text += &piece.xml_content(version),
             Event::GeneralRef(reference) => match reference.resolve_char_ref().map_err(malformed)? {
                 Some(character) => text.push(character),
                 None => {
-                    let name = reference.decode().map_err(malformed)?;
-                    *text += resolve_xml_entity(&name)
+                    *text += resolve_xml_entity(&reference)
                         .ok_or_else(|| malformed("it uses an entity that is not predefined in XML"))?;
                 }
             },
@@ -95,9 +94,9 @@ fn decode(document: &[u8]) -> S3Result<Cow<'_, str>> {
         _ => None,
     };
     match declared.as_deref() {
-        Some(b"iso-8859-1" | b"latin1") => Ok(document.iter().copied().map(char::from).collect()),
+        Some("iso-8859-1" | "latin1") => Ok(document.iter().copied().map(char::from).collect()),
         // Programs for .NET often declare UTF-16 and send UTF-8.
-        Some(name) if !name.starts_with(b"utf") && !document.is_ascii() => {
+        Some(name) if !name.starts_with("utf") && !document.is_ascii() => {
             Err(malformed("its encoding is not UTF-8, UTF-16 or ISO-8859-1"))
         }
         _ => text_file::decode(document).map_err(malformed),

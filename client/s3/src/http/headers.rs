@@ -38,7 +38,7 @@ pub(crate) fn instant(text: &str) -> Option<jiff::Timestamp> {
 pub(crate) fn date(text: &str) -> Option<Timestamp> {
     // Only this parser accepts the last day of the year 9999, which some clients send to mean "never".
     let exact = Timestamp::parse(TimestampFormat::HttpDate, text).ok();
-    exact.or_else(|| Some(SystemTime::from(instant(text)?).into()))
+    exact.or_else(|| Some(SystemTime::try_from(instant(text)?).ok()?.into()))
 }
 
 /// Returns `time` as the value of a header.

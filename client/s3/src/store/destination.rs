@@ -130,7 +130,7 @@ impl<'a> Destination<'a> {
         mut changes: Vec<AttributeChange>,
     ) -> S3Result<Metadata> {
         let bucket = &self.object.bucket;
-        let mode = mode.unwrap_or(NewMode::create(NewEntry::File, USUAL_UMASK));
+        let mode = mode.unwrap_or_else(|| NewMode::create(NewEntry::File, USUAL_UMASK));
         changes.push(AttributeChange::Inherit { mode: mode.encode() });
         let (names, change) = (bucket.names(), self.change(changes));
         let rename = || async {

@@ -62,8 +62,11 @@ impl Client {
                     help,
                 );
             }
+            if found.entry.children == 0 {
+                continue;
+            }
             let mut after = None;
-            while found.entry.children > 0 {
+            loop {
                 let page = names
                     .list(&path, after.as_deref(), LIST_PAGE_MAX as u32, filter.clone())
                     .await?;

@@ -334,7 +334,7 @@ impl Restore {
             let lock = old
                 .has_object_lock
                 .then_some(VersionChange::ObjectLock(old.default_retention));
-            if let Some(change) = lock.or(old.is_suspended.then_some(VersionChange::Suspend)) {
+            if let Some(change) = lock.or_else(|| old.is_suspended.then_some(VersionChange::Suspend)) {
                 client.at(Ino::ROOT).update(path, change.into()).await?;
             }
         }

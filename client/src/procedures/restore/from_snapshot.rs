@@ -159,7 +159,7 @@ impl Comparison<'_> {
             // Its newer files must not leave a closed directory.
             && old.found.past.as_ref().is_none_or(|past| past.now.is_empty())
             && let Some((from, present)) = newer.remove(&old.found.entry.ino)
-            && self.versioning_above(&from).or(self.versioning_above(target)).is_none()
+            && self.versioning_above(&from).or_else(|| self.versioning_above(target)).is_none()
             && let Some(moved) = self.pairs.remove(&from)
         {
             self.pairs.entry(target.clone()).or_default().present = moved.present;

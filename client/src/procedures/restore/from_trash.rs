@@ -172,8 +172,12 @@ impl Comparison<'_> {
             return Err(Error::refused(ErrorCode::NotFound, message, help));
         };
         if is_old {
-            self.add_forgotten_directories(&mut state, at_ms.unwrap_or(first_ms.saturating_sub(PAUSE_MS)), at_ms)
-                .await?;
+            self.add_forgotten_directories(
+                &mut state,
+                at_ms.unwrap_or_else(|| first_ms.saturating_sub(PAUSE_MS)),
+                at_ms,
+            )
+            .await?;
         }
         if left > 0 && which == Removals::Last {
             self.control.note(&format!(

@@ -262,7 +262,9 @@ impl Comparison<'_> {
                 && let Some((former, found)) = self.renamed_since(&path, at_ms).await?
             {
                 existed = false;
-                state.entry(former).or_insert(Some(Old::new(found, Origin::Described)));
+                state
+                    .entry(former)
+                    .or_insert_with(|| Some(Old::new(found, Origin::Described)));
             }
             if entry.is_file() && entry.length > 0 || state.contains_key(&path) || existed && self.is_in_place() {
                 continue;

@@ -272,11 +272,12 @@ impl<'a> Planner<'a> {
         };
         // The masters link the original of a copy only if the edit sets no permissions, but the link has the present ones anyway.
         let relinks = differs && pair.relinks() && present.is_none() && of.is_in_place() && !is_exposed;
-        let link = link.or(old
-            .last
-            .as_ref()
-            .filter(|_| relinks)
-            .map(|last| Link::Live(last.entry.ino)));
+        let link = link.or_else(|| {
+            old.last
+                .as_ref()
+                .filter(|_| relinks)
+                .map(|last| Link::Live(last.entry.ino))
+        });
         self.push(Step {
             wanted: Some(Box::new(wanted)),
             origin: old.origin.clone(),

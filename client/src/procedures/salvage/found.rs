@@ -176,7 +176,7 @@ impl FoundFile {
         let is_lost = standing == ChunkStanding::Lost;
         let is_usable = group.is_decodable() && (group.is_lost || !is_lost);
         self.has_stripes = true;
-        let stripe = Some(group.stripe).filter(|_| is_lost && is_usable);
+        let stripe = (is_lost && is_usable).then_some(group.stripe);
         self.is_open |= standing == ChunkStanding::Open;
         match self.pieces.binary_search_by_key(&id, |piece| piece.found.chunk) {
             Ok(at) if (self.pieces[at].found.length, self.pieces[at].found.crc) == (length, crc) => {

@@ -119,7 +119,7 @@ impl Salvage {
             let found = control.until_cancelled(scanner.scan(highest, memory_bytes)).await?;
             newest.add(&found);
             owner_max = found.left_out;
-            only_scan = Some(found).filter(|_| highest == Ino(u64::MAX) && owner_max.is_none());
+            only_scan = (highest == Ino(u64::MAX) && owner_max.is_none()).then_some(found);
         }
         owner_max = Some(Ino(u64::MAX));
         while let Some(highest) = owner_max.filter(|_| !report.stopped_early) {

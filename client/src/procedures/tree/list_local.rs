@@ -1,12 +1,11 @@
 //! Lists trees of this machine, with two system calls for each entry that has no extended attributes.
 
-use std::fs::FileType;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
 use gabion_protocol::permissions::STICKY;
-use walkdir::WalkDir;
+use walkdir::{FileType, WalkDir};
 
 use super::details::{Details, Keep};
 use super::listing::{Listing, Node, Selection};
@@ -82,14 +81,18 @@ impl Listing {
                 continue;
             }
             let is_ordinary = |kind: FileType| kind.is_dir() || kind.is_file() || kind.is_symlink();
+            let metadata = || match what.dereference {
+                true => path.metadata().map_err(local::cannot("read", path)),
+                false => path.symlink_metadata().map_err(local::cannot("read", path)),
+            };
             let found = match &next {
                 Ok(entry) if !is_exact && !is_ordinary(entry.file_type()) => {
                     listing.notes.push(format!("skipped {}: {NO_FILE}", path.display()));
                     listing.skipped.insert(name, NO_FILE);
                     continue;
                 }
-                Ok(entry) if is_exact => entry.metadata().map_err(|error| failure(path, &error)),
-                Ok(entry) => local::text(inside).and_then(|_| entry.metadata().map_err(|error| failure(path, &error))),
+                Ok(_) if is_exact => metadata(),
+                Ok(_) => local::text(inside).and_then(|_| metadata()),
                 Err(error) => Err(failure(path, error)),
             };
             match found.and_then(|found| reader.node(path, &found, &mut listing.losses)) {

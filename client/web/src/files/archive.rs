@@ -60,7 +60,7 @@ struct Directory {
 fn options(found: &Metadata) -> FullFileOptions<'static, 'static> {
     let time = jiff::Timestamp::from_millisecond(found.entry.modified_ms)
         .unwrap_or_default()
-        .to_zoned(jiff::tz::TimeZone::UTC);
+        .to_zoned_datetime(jiff::tz::TimeZone::UTC);
     let [month, day, hour, minute, second] =
         [time.month(), time.day(), time.hour(), time.minute(), time.second()].map(i8::unsigned_abs);
     let time =

@@ -10,7 +10,7 @@ use http_body_util::{BodyExt as _, Full, StreamBody};
 use hyper::StatusCode;
 use hyper::body::Frame;
 use hyper::header::{CONTENT_SECURITY_POLICY, HeaderValue};
-use maud::Markup;
+use maud::Html;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 pub(crate) type Body = UnsyncBoxBody<Bytes, io::Error>;
@@ -49,7 +49,7 @@ pub(crate) fn bytes(status: StatusCode, kind: &str, body: impl Into<Bytes>) -> R
     response
 }
 
-pub(crate) fn page(status: StatusCode, page: Markup) -> Response {
+pub(crate) fn page(status: StatusCode, page: Html) -> Response {
     let mut response = bytes(status, "text/html; charset=utf-8", page.into_string());
     add(&mut response, "content-security-policy", PAGE_POLICY);
     response

@@ -2,7 +2,7 @@
 
 use gabion_client::terminal::text::{count, size};
 use gabion_client::{FsPath, Metadata};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::Frame;
 use super::parts::{self, icon};
@@ -22,7 +22,7 @@ pub(crate) fn page(
     (path, found): (&FsPath, &Metadata),
     mut abilities: Abilities,
     text: Option<&str>,
-) -> Markup {
+) -> Html {
     let (entry, owner, may_read) = (&found.entry, &found.attributes.owner, abilities.read);
     abilities.read &= is_regular(found);
     let facts = html! {
@@ -65,7 +65,7 @@ pub(crate) fn page(
 }
 
 /// Returns the preview of an image, a video or a recording.
-pub(super) fn media(name: &str, source: &str) -> Option<Markup> {
+pub(super) fn media(name: &str, source: &str) -> Option<Html> {
     let kind = media_type(name)?;
     Some(html! {
         div.preview.media {

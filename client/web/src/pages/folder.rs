@@ -2,7 +2,7 @@
 
 use gabion_client::terminal::text::{count, size};
 use gabion_client::{FsPath, Metadata, QuotaUse};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::Frame;
 use super::parts::{self, icon, name};
@@ -15,7 +15,7 @@ pub(crate) fn page(
     folder: &Folder,
     abilities: Abilities,
     is_later_page: bool,
-) -> Markup {
+) -> Html {
     let facts = html! {
         @if abilities.read { span { (count(found.entry.children, "item")) } span { (size(found.entry.length)) } }
         @if let Some(quota) = &folder.quota { (meter(quota)) }
@@ -58,7 +58,7 @@ pub(crate) fn page(
     frame.around(&parts::title(path), &content)
 }
 
-fn meter(quota: &QuotaUse) -> Markup {
+fn meter(quota: &QuotaUse) -> Html {
     let limit = quota.limits.bytes.unwrap_or_default();
     html! {
         label.quota {
@@ -68,7 +68,7 @@ fn meter(quota: &QuotaUse) -> Markup {
     }
 }
 
-fn table(path: &FsPath, rows: &[Row], abilities: Abilities) -> Markup {
+fn table(path: &FsPath, rows: &[Row], abilities: Abilities) -> Html {
     html! {
         table.entries {
             thead {
@@ -101,7 +101,7 @@ fn line(
         limit,
     }: &Row,
     is_selectable: bool,
-) -> Markup {
+) -> Html {
     let (entry, label) = (&found.entry, parts::shown(&found.entry.name));
     html! {
         tr {
@@ -132,7 +132,7 @@ fn line(
 }
 
 /// Returns the elements that the script uses for uploads.
-pub(super) fn upload_panel() -> Markup {
+pub(super) fn upload_panel() -> Html {
     html! {
         aside #uploads.uploads hidden aria-label="Uploads" {
             p #upload-status role="status" {}

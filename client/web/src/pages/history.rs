@@ -3,14 +3,14 @@
 use gabion_client::FsPath;
 use gabion_client::procedures::history::{self, EarlierState, History, HistoryEvent, Store};
 use gabion_client::terminal::text::size;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::Frame;
 use super::parts::{self, icon, name};
 use crate::files::Found;
 use crate::http::response::{encoded, url};
 
-pub(crate) fn page(frame: &Frame<'_>, found: &Found, history: &History) -> Markup {
+pub(crate) fn page(frame: &Frame<'_>, found: &Found, history: &History) -> Html {
     let facts = html! {
         @match found.entry() {
             Ok(now) => { span { "Modified " (parts::time(now.entry.modified_ms)) } }
@@ -32,7 +32,7 @@ pub(crate) fn page(frame: &Frame<'_>, found: &Found, history: &History) -> Marku
     frame.around(&format!("History of {}", parts::title(&found.path)), &content)
 }
 
-fn line(found: &Found, state: &EarlierState, present: &FsPath) -> Markup {
+fn line(found: &Found, state: &EarlierState, present: &FsPath) -> Html {
     let (entry, below) = (&state.metadata.entry, relative(&found.path, &state.path));
     let (path, query) = match &state.store {
         Store::Snapshot { .. } => (history::stored_path(state), String::new()),

@@ -2,14 +2,14 @@
 
 use gabion_client::Metadata;
 use gabion_client::terminal::text::size;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::Frame;
 use super::parts::{self, icon, name};
 use crate::http::response::url;
 use crate::links::Link;
 
-pub(crate) fn list(frame: &Frame<'_>, links: &[(Link, bool)], origin: &str) -> Markup {
+pub(crate) fn list(frame: &Frame<'_>, links: &[(Link, bool)], origin: &str) -> Html {
     let content = html! {
         div.heading.first { div { h1 { "Links" } div.facts { span { "The files that you have shared" } } } }
         @if links.is_empty() {
@@ -40,7 +40,7 @@ pub(crate) fn list(frame: &Frame<'_>, links: &[(Link, bool)], origin: &str) -> M
     frame.around("Links", &content)
 }
 
-pub(crate) fn shared(frame: &Frame<'_>, link: &Link, file: &Metadata) -> Markup {
+pub(crate) fn shared(frame: &Frame<'_>, link: &Link, file: &Metadata) -> Html {
     let (title, download) = (parts::title(&link.path), format!("/s/{}/download", link.token));
     let content = html! {
         section.message {

@@ -8,7 +8,7 @@ mod parts;
 
 use gabion_client::FsPath;
 use hyper::StatusCode;
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 use crate::files::Files;
 use crate::http::request::Request;
@@ -69,7 +69,7 @@ impl<'a> Frame<'a> {
         }
     }
 
-    fn around(&self, title: &str, content: &Markup) -> Markup {
+    fn around(&self, title: &str, content: &Html) -> Html {
         let current = |is_current: bool| is_current.then_some("page");
         html! {
             (DOCTYPE)
@@ -111,7 +111,7 @@ impl<'a> Frame<'a> {
     }
 }
 
-pub(crate) fn problem(frame: &Frame<'_>, problem: &Problem) -> Markup {
+pub(crate) fn problem(frame: &Frame<'_>, problem: &Problem) -> Html {
     let path = frame.path.as_ref().filter(|_| frame.visitor.is_some());
     let parent = path
         .and_then(FsPath::parent_and_name)
@@ -136,7 +136,7 @@ pub(crate) fn problem(frame: &Frame<'_>, problem: &Problem) -> Markup {
     frame.around(problem.title(), &content)
 }
 
-pub(crate) fn signed_out(frame: &Frame<'_>) -> Markup {
+pub(crate) fn signed_out(frame: &Frame<'_>) -> Html {
     let content = html! {
         section.message {
             (icon("check"))

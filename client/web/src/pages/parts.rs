@@ -6,7 +6,7 @@ use gabion_client::terminal::text::{printable, rfc3339};
 use gabion_client::terminal::time::utc;
 use gabion_client::{Entry, FsPath};
 use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::files::browse::Abilities;
 use crate::files::download::media_type;
@@ -19,16 +19,16 @@ pub(super) fn shown(text: &str) -> Cow<'_, str> {
 }
 
 /// Returns a name whose direction of writing cannot affect the text around it.
-pub(super) fn name(text: &str) -> Markup {
+pub(super) fn name(text: &str) -> Html {
     html! { bdi { (shown(text)) } }
 }
 
 /// Returns a time in UTC. The script replaces it with the local one.
-pub(super) fn time(ms: i64) -> Markup {
+pub(super) fn time(ms: i64) -> Html {
     html! { time datetime=(rfc3339(ms)) { (utc(ms)) } }
 }
 
-pub(super) fn icon(name: &str) -> Markup {
+pub(super) fn icon(name: &str) -> Html {
     let outline = match name {
         "alert" => "M12 4 2.5 20h19zM12 10v5M12 17.5v.01",
         "audio" => "M9 18V6l10-2v12M9 18a2.5 2.5 0 1 1-5 0 2.5 2.5 0 0 1 5 0M19 16a2.5 2.5 0 1 1-5 0 2.5 2.5 0 0 1 5 0",
@@ -48,7 +48,7 @@ pub(super) fn icon(name: &str) -> Markup {
     html! { svg class={"icon " (name)} viewBox="0 0 24 24" aria-hidden="true" { path d=(outline) {} } }
 }
 
-pub(super) fn icon_of(entry: &Entry, name: &str) -> Markup {
+pub(super) fn icon_of(entry: &Entry, name: &str) -> Html {
     icon(match media_type(name).and_then(|kind| kind.split('/').next()) {
         _ if entry.is_directory() => "folder",
         _ if entry.target().is_some() => "link",
@@ -62,7 +62,7 @@ pub(super) fn title(path: &FsPath) -> String {
 }
 
 /// Returns the top of the pages about `path`: where it is, its name and `facts`, the `actions`, and the tabs.
-pub(super) fn heading(path: &FsPath, route: &str, facts: &Markup, actions: &Markup) -> Markup {
+pub(super) fn heading(path: &FsPath, route: &str, facts: &Html, actions: &Html) -> Html {
     let ((present, snapshot), names) = (present_path(path), Vec::from_iter(path.names()));
     let inside = names.iter().position(|name| *name == SNAPSHOT_DIRECTORY);
     // The directory of a snapshot leads into that snapshot, and the two names in between are not shown.
@@ -95,7 +95,7 @@ pub(super) fn heading(path: &FsPath, route: &str, facts: &Markup, actions: &Mark
 }
 
 /// Returns a dialog with the form that `action` receives.
-pub(super) fn dialog(id: &str, title: &str, action: &str, fields: &Markup, confirm: &str) -> Markup {
+pub(super) fn dialog(id: &str, title: &str, action: &str, fields: &Html, confirm: &str) -> Html {
     html! {
         dialog id=(id) aria-labelledby={(id) "-title"} {
             form method="post" action=(action) {
@@ -111,7 +111,7 @@ pub(super) fn dialog(id: &str, title: &str, action: &str, fields: &Markup, confi
 }
 
 /// Returns the dialogs that move and delete the entry at `path` itself, or else the entries that are selected in it.
-pub(super) fn move_and_delete(path: &FsPath, is_itself: bool) -> Markup {
+pub(super) fn move_and_delete(path: &FsPath, is_itself: bool) -> Html {
     let (suffix, query) = if is_itself { ("", "?itself") } else { ("-selected", "") };
     let folder = path
         .parent_and_name()
@@ -126,7 +126,7 @@ pub(super) fn move_and_delete(path: &FsPath, is_itself: bool) -> Markup {
 }
 
 /// Returns the buttons that files and folders have in common, with their dialogs.
-pub(super) fn common_actions(path: &FsPath, abilities: Abilities, is_primary: bool) -> Markup {
+pub(super) fn common_actions(path: &FsPath, abilities: Abilities, is_primary: bool) -> Html {
     let new_name = html! { label { "New name" input name="name" value=(title(path)) required spellcheck="false"; } };
     html! {
         @if abilities.read {
@@ -148,6 +148,6 @@ pub(super) fn common_actions(path: &FsPath, abilities: Abilities, is_primary: bo
     }
 }
 
-pub(super) fn empty(icon_name: &str, headline: &str, advice: &str) -> Markup {
+pub(super) fn empty(icon_name: &str, headline: &str, advice: &str) -> Html {
     html! { div.empty { (icon(icon_name)) h2 { (headline) } p { (advice) } } }
 }

@@ -117,7 +117,7 @@ type StoredMembers = (Vec<BTreeSet<u64>>, BTreeMap<u64, MasterNode>);
 fn membership_body(membership: &Membership) -> Result<Vec<u8>, CodecError> {
     let nodes = membership.nodes().map(|(id, node)| (*id, node.clone()));
     let stored: StoredMembers = (membership.get_joint_config().clone(), nodes.collect());
-    postcard::to_allocvec(&stored).map_err(|error| malformed("membership", error.to_string()))
+    postcard::to_vec(&stored).map_err(|error| malformed("membership", error.to_string()))
 }
 
 fn membership_from(body: &[u8]) -> Result<Membership, CodecError> {

@@ -210,7 +210,7 @@ impl Inner {
         let count_down = |left: u16| left.checked_sub(1);
         let prompt = &self.prompt_batches;
         let is_read_expected = prompt
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, count_down)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, count_down)
             .is_ok();
         if is_read_expected || !write.may_be_put_off() {
             return self.store(&mut write);

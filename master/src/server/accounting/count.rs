@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use gabion_protocol::ids::ServerId;
 use gabion_protocol::messages::master::{Health, SpaceAnswer, SpaceBreakdown, TreeSpace};
-use gabion_protocol::{ErrorCode, FsPath, WireError};
 use gabion_protocol::process::wall_ms;
+use gabion_protocol::{ErrorCode, FsPath, WireError};
 use tokio_util::sync::CancellationToken;
 
 use super::memory::Breakdowns;

@@ -25,7 +25,7 @@ fn sender<'a>(tx: &'a Tx<'_>) -> Option<&'a Rights> {
 }
 
 fn row(tx: &Tx<'_>) -> Option<TrashGuardKey> {
-    let confined = sender(tx).and(tx.command.sender());
+    let confined = sender(tx).and_then(|_| tx.command.sender());
     confined.map(|sender| TrashGuardKey(sender.key.clone()))
 }
 

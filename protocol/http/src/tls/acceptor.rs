@@ -4,7 +4,7 @@ use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use jiff::Timestamp;
 use parking_lot::Mutex;
@@ -94,8 +94,8 @@ impl Acceptor {
 
     /// Returns the time at which the certificate in use expires.
     #[must_use]
-    pub fn expiry(&self) -> SystemTime {
-        self.current.lock().not_after.into()
+    pub fn expiry(&self) -> Timestamp {
+        self.current.lock().not_after
     }
 }
 

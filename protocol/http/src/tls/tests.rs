@@ -1,7 +1,7 @@
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use jiff::Timestamp;
 use proptest::prelude::*;
@@ -343,7 +343,7 @@ async fn a_swapped_symlink_changes_the_certificate_of_new_connections() {
     symlink("new", path("next")).unwrap();
     std::fs::rename(path("next"), path("live")).unwrap();
     let reloaded = async {
-        while acceptor.expiry() != SystemTime::from(at("9000-01-01T00:00")) {
+        while acceptor.expiry() != at("9000-01-01T00:00") {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };

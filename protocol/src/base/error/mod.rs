@@ -377,9 +377,9 @@ mod tests {
     #[test]
     fn golden_error_bytes() {
         let error = WireError::redirect("h:1");
-        let bytes = postcard::to_stdvec(&error).unwrap();
+        let bytes = postcard::to_vec(&error).unwrap();
         assert_eq!(bytes[..2], [9, 1], "code NotLeader, action Redirect");
-        assert_eq!(postcard::to_stdvec(&ErrorCode::Interrupted).unwrap(), [31]);
+        assert_eq!(postcard::to_vec(&ErrorCode::Interrupted).unwrap(), [31]);
     }
 
     #[test]

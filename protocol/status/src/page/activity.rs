@@ -5,7 +5,7 @@
 
 use gabion_protocol::health::Activity;
 use gabion_protocol::text::size;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The height of a graph in its own units. Its width is one unit for each period.
 const HEIGHT: u128 = 100;
@@ -49,7 +49,7 @@ impl Unit {
 }
 
 /// Returns the graphs of `periods`; nothing before the first has ended.
-pub(super) fn graphs(periods: &[Activity]) -> Markup {
+pub(super) fn graphs(periods: &[Activity]) -> Html {
     let periods = &periods[periods.len().saturating_sub(Activity::PERIODS)..];
     let of = |value: fn(&Activity) -> u64| periods.iter().map(value).collect::<Vec<_>>();
     let read = of(|period| period.read_bytes_per_second);
@@ -70,7 +70,7 @@ pub(super) fn graphs(periods: &[Activity]) -> Markup {
 }
 
 /// Returns a graph that ends at its right edge, with both axes, and with its latest and highest value as text.
-fn graph(title: &str, values: &[u64], unit: Unit) -> Markup {
+fn graph(title: &str, values: &[u64], unit: Unit) -> Html {
     let peak = values.iter().copied().max().unwrap_or(0);
     let top = unit.axis_top(peak);
     let (width, middle) = (Activity::PERIODS, HEIGHT / 2);
@@ -104,13 +104,13 @@ mod tests {
 
     #[test]
     fn a_graph_is_scaled_to_its_axis_and_ends_at_the_right() {
-        let drawn = graph("Changes", &[0, 30, 20], Unit::PerSecond);
-        assert!(drawn.0.contains("M117 100V100h1V25h1V50h1V100"), "{}", drawn.0);
+        let drawn = graph("Changes", &[0, 30, 20], Unit::PerSecond).into_string();
+        assert!(drawn.contains("M117 100V100h1V25h1V50h1V100"), "{drawn}");
         for unit in [Unit::BytesPerSecond, Unit::PerSecond, Unit::Microseconds] {
-            let drawn = graph("Read", &[0, u64::MAX, u64::MAX / 2 + 1], unit);
-            assert!(drawn.0.contains("M117 100V100h1V0h1V50h1V100"), "{}", drawn.0);
+            let drawn = graph("Read", &[0, u64::MAX, u64::MAX / 2 + 1], unit).into_string();
+            assert!(drawn.contains("M117 100V100h1V0h1V50h1V100"), "{drawn}");
         }
-        assert!(graphs(&[Activity::default(); 500]).0.len() < 6000);
+        assert!(graphs(&[Activity::default(); 500]).into_string().len() < 6000);
     }
 
     #[test]
@@ -126,7 +126,7 @@ mod tests {
             (Unit::Microseconds, 30_000, "40 ms", "20 ms"),
             (Unit::Microseconds, 1_000_000, "1 s", "500 ms"),
         ] {
-            let drawn = graph("", &[peak], unit).0;
+            let drawn = graph("", &[peak], unit).into_string();
             assert!(drawn.contains(&labels([top, middle, "0"])), "{drawn}");
             assert!(drawn.contains(&labels(["60 min ago", "30 min ago", "now"])), "{drawn}");
         }

@@ -4,7 +4,7 @@ use gabion_protocol::health::growth::Growth;
 use gabion_protocol::health::{ChunkGroup, Event, MasterOverview, Overview, Severity, checks};
 use gabion_protocol::messages::master::{Capacity, Health};
 use gabion_protocol::text::{count, printable, size};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::frame::Page;
 use super::parts::{Tone, aside, banner, or_dash, percent_used, span, state, table, version};
@@ -102,7 +102,7 @@ fn servers_up(overview: &Overview) -> String {
     )
 }
 
-fn space(overview: &Overview, capacity: Capacity) -> Markup {
+fn space(overview: &Overview, capacity: Capacity) -> Html {
     let fleet = &overview.fleet;
     if fleet.bytes_total == 0 {
         return html! { section { h2 { "Space" } b { "No disk in service" } } };
@@ -138,7 +138,7 @@ fn space(overview: &Overview, capacity: Capacity) -> Markup {
     }
 }
 
-fn replicas(overview: &Overview) -> Markup {
+fn replicas(overview: &Overview) -> Html {
     let (chunks, work) = (&overview.chunks, &overview.work);
     let short = chunks.groups.iter().filter(|group| group.good < group.wanted);
     let whole = chunks.groups.iter().filter(|group| group.good >= group.wanted);
@@ -176,7 +176,7 @@ fn replicas(overview: &Overview) -> Markup {
     }
 }
 
-fn files(overview: &Overview) -> Markup {
+fn files(overview: &Overview) -> Html {
     html! {
         section {
             h2 { "Files" }
@@ -187,7 +187,7 @@ fn files(overview: &Overview) -> Markup {
     }
 }
 
-fn master_row(overview: &Overview, master: &MasterOverview) -> [Markup; 6] {
+fn master_row(overview: &Overview, master: &MasterOverview) -> [Html; 6] {
     let role = match overview.leader {
         _ if master.refused.is_some() => state(Tone::Error, "refused"),
         _ if master.silent.is_some() => state(Tone::Error, "not responding"),

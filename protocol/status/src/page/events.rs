@@ -2,7 +2,7 @@
 
 use gabion_protocol::health::{Event, Severity};
 use gabion_protocol::text::printable;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::frame::Page;
 use super::parts::state;
@@ -20,7 +20,7 @@ pub(crate) fn events(events: &[Event]) -> Page {
 }
 
 /// Returns `events`, the newest first.
-pub(super) fn list(events: &[Event]) -> Markup {
+pub(super) fn list(events: &[Event]) -> Html {
     html! {
         ol.events {
             @if events.is_empty() { li { "No events have been recorded." } }

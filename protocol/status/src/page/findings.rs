@@ -2,7 +2,7 @@
 
 use gabion_protocol::health::{Check, Finding, Overview};
 use gabion_protocol::text::printable;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::frame::Page;
 use super::parts::{Tone, aside, span, state};
@@ -30,7 +30,7 @@ impl<'a> Group<'a> {
 }
 
 /// Returns a card for each cause. Those of the worst severity are shown in full, and the others with a line for each finding.
-pub(super) fn list(overview: &Overview) -> Markup {
+pub(super) fn list(overview: &Overview) -> Html {
     let mut groups: Vec<Group<'_>> = Vec::new();
     // The findings are sorted, so the first one of each group is its worst.
     for finding in &overview.findings {
@@ -55,7 +55,7 @@ pub(super) fn list(overview: &Overview) -> Markup {
     }
 }
 
-fn consequences(group: &Group<'_>) -> Markup {
+fn consequences(group: &Group<'_>) -> Html {
     html! {
         @if !group.consequences.is_empty() {
             div.consequences {
@@ -81,7 +81,7 @@ pub(crate) fn help(check: &Check, overview: &Overview) -> Page {
     Page { title, body }
 }
 
-fn in_full(group: &Group<'_>, details_max: usize) -> Markup {
+fn in_full(group: &Group<'_>, details_max: usize) -> Html {
     let (finding, worst) = (group.cause, group.worst);
     html! {
         article.(tone(worst).class()) {
@@ -100,7 +100,7 @@ fn in_full(group: &Group<'_>, details_max: usize) -> Markup {
     }
 }
 
-fn headline(finding: &Finding) -> Markup {
+fn headline(finding: &Finding) -> Html {
     let code = printable(&finding.code);
     html! {
         div.headline {
@@ -116,7 +116,7 @@ fn headline(finding: &Finding) -> Markup {
     }
 }
 
-fn explanation(check: &Check) -> Markup {
+fn explanation(check: &Check) -> Html {
     html! {
         dt { "Impact" } dd { (prose(check.meaning)) }
         dt { "What to do" } dd { strong { (prose(check.advice)) } }
@@ -132,7 +132,7 @@ fn tone(finding: &Finding) -> Tone {
 }
 
 /// Returns `text` with what it has between backticks as code.
-fn prose(text: &str) -> Markup {
+fn prose(text: &str) -> Html {
     html! {
         @for (at, part) in text.split('`').enumerate() {
             @if at % 2 == 1 { code { (part) } } @else { (part) }

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use gabion_protocol::WireError;
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 use sha2::{Digest as _, Sha256};
 
 use super::parts::{Tone, banner};
@@ -26,7 +26,7 @@ pub(crate) static POLICY: LazyLock<String> = LazyLock::new(|| {
 #[derive(Debug)]
 pub(crate) struct Page {
     pub(super) title: String,
-    pub(super) body: Markup,
+    pub(super) body: Html,
 }
 
 impl Page {
@@ -39,7 +39,7 @@ impl Page {
                     meta charset="utf-8";
                     meta name="viewport" content="width=device-width, initial-scale=1";
                     title { (self.title) " · Gabion" }
-                    style { (PreEscaped(STYLE)) }
+                    style { (Html::from_already_escaped_const(STYLE)) }
                 }
                 body {
                     header {

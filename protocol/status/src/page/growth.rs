@@ -3,14 +3,14 @@
 use gabion_protocol::health::Overview;
 use gabion_protocol::health::growth::{DAY_MS, Growth};
 use gabion_protocol::text::size;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The width and the height of the graph in its own units.
 const SIDE: f64 = 1000.0;
 /// The farthest that the graph looks ahead.
 const AHEAD_MAX_MS: i64 = 365 * DAY_MS as i64;
 
-pub(super) fn tile(overview: &Overview, growth: &Growth) -> Markup {
+pub(super) fn tile(overview: &Overview, growth: &Growth) -> Html {
     html! {
         section {
             h2 { "When the cluster will be full" }
@@ -27,7 +27,7 @@ pub(super) fn tile(overview: &Overview, growth: &Growth) -> Markup {
     }
 }
 
-fn graph(overview: &Overview, growth: &Growth, first_ms: i64) -> Markup {
+fn graph(overview: &Overview, growth: &Growth, first_ms: i64) -> Html {
     let (now_ms, fleet) = (overview.made_at_ms, &overview.fleet);
     let used = fleet.bytes_total.saturating_sub(fleet.bytes_free);
     let peak = growth.samples.iter().map(|(_, bytes)| *bytes).max();

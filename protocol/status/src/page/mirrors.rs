@@ -3,11 +3,11 @@
 use gabion_protocol::messages::master::mirrors::MirrorState;
 use gabion_protocol::process::wall_ms;
 use gabion_protocol::text::{printable, rough_span, size};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::parts::{Tone, state, table};
 
-pub(super) fn list(mirrors: &[MirrorState]) -> Markup {
+pub(super) fn list(mirrors: &[MirrorState]) -> Html {
     let now = wall_ms();
     let row = |mirror: &MirrorState| {
         [

@@ -5,7 +5,7 @@ use std::time::Duration;
 use gabion_protocol::health::Severity;
 use gabion_protocol::messages::master::Program;
 use gabion_protocol::text::{printable, rough_span, size};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// How good or bad something is. The style gives each a colour and a shape.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,22 +38,22 @@ impl From<Severity> for Tone {
 }
 
 /// Returns the head of a page.
-pub(super) fn banner(tone: Tone, headline: &str, below: &str) -> Markup {
+pub(super) fn banner(tone: Tone, headline: &str, below: &str) -> Html {
     html! { div.banner.(tone.class()) { h1.state { (printable(headline)) } p { (printable(below)) } } }
 }
 
 /// Returns `words` with the colour and shape of `tone`.
-pub(super) fn state(tone: Tone, words: &str) -> Markup {
+pub(super) fn state(tone: Tone, words: &str) -> Html {
     html! { span.state.(tone.class()) { (printable(words)) } }
 }
 
 /// Returns `text`, small and on a line of its own.
-pub(super) fn aside(text: &str) -> Markup {
+pub(super) fn aside(text: &str) -> Html {
     html! { @if !text.is_empty() { small { (printable(text)) } } }
 }
 
 /// Returns a table. On a narrow screen each row is a card, whose cells show their headings.
-pub(super) fn table<const N: usize>(headings: [&str; N], rows: impl Iterator<Item = [Markup; N]>) -> Markup {
+pub(super) fn table<const N: usize>(headings: [&str; N], rows: impl Iterator<Item = [Html; N]>) -> Html {
     html! {
         table {
             thead { tr { @for heading in headings { th { (heading) } } } }
@@ -72,7 +72,7 @@ pub(super) fn percent_used(free: u64, total: u64) -> u128 {
 }
 
 /// Returns a bar for the space in use, and what is free in words.
-pub(super) fn space(free: u64, total: u64) -> Markup {
+pub(super) fn space(free: u64, total: u64) -> Html {
     html! {
         @if total == 0 { "–" } @else {
             progress max="100" value=(percent_used(free, total)) aria-label="used" {}
@@ -86,13 +86,13 @@ pub(super) fn span(millis: u64) -> String {
 }
 
 /// Returns the version of a server, and its uptime if that is known.
-pub(super) fn version(program: Option<&Program>) -> Markup {
+pub(super) fn version(program: Option<&Program>) -> Html {
     html! {
         (or_dash(program.and_then(|program| program.version.as_deref()).map(printable)))
         @if let Some(uptime) = program.and_then(|program| program.uptime_ms) { " · up " (span(uptime)) }
     }
 }
 
-pub(super) fn or_dash(value: Option<impl maud::Render>) -> Markup {
-    value.map_or_else(|| html! { "–" }, |value| value.render())
+pub(super) fn or_dash(value: Option<impl maud::ToHtml>) -> Html {
+    value.map_or_else(|| html! { "–" }, |value| value.to_html())
 }

@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 use gabion_protocol::health::{Overview, checks};
 use gabion_protocol::text::{count, rough_span, size};
 use gabion_protocol::tls::TlsMode;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::parts::{Tone, state};
 
-pub(super) fn tiles(overview: &Overview) -> Markup {
+pub(super) fn tiles(overview: &Overview) -> Html {
     html! { div.tiles { (backup(overview)) (tls(overview.details.tls)) (erasure_coding(overview)) } }
 }
 
-fn backup(overview: &Overview) -> Markup {
+fn backup(overview: &Overview) -> Html {
     let mut findings = overview.findings.iter();
     let is_overdue = findings.any(|finding| finding.code == checks::BACKUP_OLD.code);
     html! {
@@ -30,7 +30,7 @@ fn backup(overview: &Overview) -> Markup {
     }
 }
 
-fn tls(mode: TlsMode) -> Markup {
+fn tls(mode: TlsMode) -> Html {
     let meaning = match mode {
         TlsMode::Off => "Connections are encrypted only if a client requires it",
         TlsMode::Prefer => "Unencrypted connections are still accepted",
@@ -39,7 +39,7 @@ fn tls(mode: TlsMode) -> Markup {
     html! { section { h2 { "TLS mode" } b { (mode) } p { (meaning) } } }
 }
 
-fn erasure_coding(Overview { details, .. }: &Overview) -> Markup {
+fn erasure_coding(Overview { details, .. }: &Overview) -> Html {
     let schemes = BTreeSet::from_iter(details.schemes.iter().map(ToString::to_string));
     let (policies, savings) = (details.schemes.len() as u64, details.savings);
     html! {

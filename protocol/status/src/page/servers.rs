@@ -3,7 +3,7 @@
 use gabion_protocol::health::{Overview, ServerOverview};
 use gabion_protocol::messages::master::{AdminState, DiskInfo, DiskState, Health, Programs};
 use gabion_protocol::text::{count, printable};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::frame::Page;
 use super::parts::{Tone, aside, banner, or_dash, space, span, state, table, version};
@@ -11,7 +11,7 @@ use super::parts::{Tone, aside, banner, or_dash, space, span, state, table, vers
 const SERVERS_PER_PAGE: usize = 100;
 
 /// Returns the chunkservers of page `number`, which counts from 1. Those in trouble come first.
-pub(super) fn list(overview: &Overview, number: usize) -> Markup {
+pub(super) fn list(overview: &Overview, number: usize) -> Html {
     let pages = overview.servers.len().div_ceil(SERVERS_PER_PAGE).max(1);
     let number = number.clamp(1, pages);
     let mut servers: Vec<_> = overview.servers.iter().collect();
@@ -65,11 +65,11 @@ pub(crate) fn own_disks(name: &str, readiness: &Result<(), String>, disks: &[Dis
     Page { title, body }
 }
 
-fn server_table<'a>(servers: impl Iterator<Item = &'a ServerOverview>, programs: &Programs) -> Markup {
+fn server_table<'a>(servers: impl Iterator<Item = &'a ServerOverview>, programs: &Programs) -> Html {
     let row = |server: &ServerOverview| {
         let (info, name) = (&server.info, printable(&server.info.name));
         // What a lost server reported last is not there to be used.
-        let load = Some(&info.load).filter(|_| info.health != Health::Lost);
+        let load = (info.health != Health::Lost).then_some(&info.load);
         [
             html! { a href={ "/server/" (name) } { (name) } },
             server_state(server),
@@ -86,7 +86,7 @@ fn server_table<'a>(servers: impl Iterator<Item = &'a ServerOverview>, programs:
 }
 
 /// Returns all that is unusual about `server`, in the tone of the worst.
-fn server_state(server: &ServerOverview) -> Markup {
+fn server_state(server: &ServerOverview) -> Html {
     let info = &server.info;
     let silent = info.beat_age_ms.map_or_else(
         || "unresponsive".to_owned(),
@@ -124,7 +124,7 @@ fn server_state(server: &ServerOverview) -> Markup {
     }
 }
 
-fn disk_table(disks: &[DiskInfo]) -> Markup {
+fn disk_table(disks: &[DiskInfo]) -> Html {
     let row = |disk: &DiskInfo| {
         let (tone, words) = disk_state(disk);
         [

@@ -3,14 +3,14 @@
 use gabion_protocol::health::Overview;
 use gabion_protocol::messages::master::{QuotaCounts, SpaceBreakdown};
 use gabion_protocol::text::{count, size};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::parts::{Tone, span, state};
 
 /// A breakdown that is older than this is shown with its age.
 const FRESH_MS: u64 = 60_000;
 
-pub(super) fn usage(overview: &Overview, breakdown: Option<&SpaceBreakdown>) -> Markup {
+pub(super) fn usage(overview: &Overview, breakdown: Option<&SpaceBreakdown>) -> Html {
     let Some(breakdown) = breakdown else {
         return html! { section { h2 { "What fills the disks" } b { "Not counted yet" } } };
     };
@@ -36,7 +36,7 @@ pub(super) fn usage(overview: &Overview, breakdown: Option<&SpaceBreakdown>) -> 
     }
 }
 
-fn quotas(counts: QuotaCounts) -> Markup {
+fn quotas(counts: QuotaCounts) -> Html {
     let all = counts.ok + counts.nearly_full + counts.full;
     html! {
         @if all > 0 {

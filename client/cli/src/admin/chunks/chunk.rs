@@ -488,7 +488,7 @@ c4      alive   damaged       7  gone
             (&1.into(), &true.into())
         );
         assert!(obstacle(&report).contains("add a chunkserver"));
-        report.copies.truncate(0);
+        report.copies.clear();
         assert!(obstacle(&report).contains("none is readable"));
     }
 }

@@ -8,15 +8,14 @@ use std::ffi::OsStr;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use fuser::asynchronous::AsyncAdapter;
 use fuser::{
-    AccessFlags, BsdFileFlags, CopyFileRangeFlags, Errno, FileHandle, Filesystem, INodeNo, IoctlFlags, KernelConfig,
-    LockOwner, OpenFlags, Owner, PollEvents, PollFlags, PollNotifier, RenameFlags, ReplyAttr, ReplyBmap, ReplyCreate,
-    ReplyData, ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyIoctl, ReplyLock, ReplyLseek,
-    ReplyOpen, ReplyPoll, ReplyStatfs, ReplyStatx, ReplyWrite, ReplyXattr, Request, RequestId, StatxMask, TimeOrNow,
-    WriteFlags,
+    AccessFlags, CopyFileRangeFlags, Errno, FallocateFlags, FileHandle, FileType, Filesystem, INodeNo, IoctlFlags,
+    KernelConfig, LockOwner, LockType, Mode, OpenFlags, Owner, PollEvents, PollNotifier, RenameFlags, ReplyAttr,
+    ReplyBmap, ReplyCopyFileRange, ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry,
+    ReplyIoctl, ReplyLock, ReplyLseek, ReplyOpen, ReplyPoll, ReplyStatfs, ReplyStatx, ReplyWrite, ReplyXattr, Request,
+    RequestId, SecurityContext, SetAttr, StatxMask, Whence, WriteFlags, XattrFlags,
 };
 use gabion_client::TimeSplit;
 use nix::fcntl::OFlag;
@@ -122,7 +121,7 @@ impl Filesystem for Dispatcher {
     }
 
     /// The kernel then uses `getattr` instead. The default would log a warning.
-    fn statx(&self, _: &Request, _: INodeNo, _: Option<FileHandle>, _: u32, _: StatxMask, reply: ReplyStatx) {
+    fn statx(&self, _: &Request, _: INodeNo, _: Option<FileHandle>, _: StatxMask, reply: ReplyStatx) {
         reply.error(Errno::ENOSYS);
     }
 
@@ -207,8 +206,8 @@ impl Filesystem for Dispatcher {
         getattr(node: INodeNo, handle: Option<FileHandle>) -> ReplyAttr;
         access(node: INodeNo, mask: AccessFlags) -> ReplyEmpty;
         readlink(node: INodeNo) -> ReplyData;
-        lseek(node: INodeNo, handle: FileHandle, offset: i64, whence: i32) -> ReplyLseek;
-        poll(node: INodeNo, handle: FileHandle, notifier: PollNotifier, events: PollEvents, flags: PollFlags) -> ReplyPoll;
+        lseek(node: INodeNo, handle: FileHandle, offset: u64, whence: Whence) -> ReplyLseek;
+        poll(node: INodeNo, handle: FileHandle, events: PollEvents, notifier: Option<PollNotifier>) -> ReplyPoll;
         bmap(node: INodeNo, block_size: u32, index: u64) -> ReplyBmap;
         opendir(node: INodeNo, flags: OpenFlags) -> ReplyOpen;
         readdir(node: INodeNo, handle: FileHandle, offset: u64) -> ReplyDirectory;
@@ -219,19 +218,26 @@ impl Filesystem for Dispatcher {
     }
 
     forward! { calls, anywhere, ONCE;
-        setxattr(node: INodeNo, name: &OsStr, value: &[u8], flags: i32, position: u32) -> ReplyEmpty;
+        setxattr(node: INodeNo, name: &OsStr, value: &[u8], flags: XattrFlags, position: u32, drops_setgid: bool) -> ReplyEmpty;
         removexattr(node: INodeNo, name: &OsStr) -> ReplyEmpty;
     }
 
     forward! { calls, change, ONCE;
-        mknod(parent: INodeNo, name: &OsStr, mode: u32, umask: u32, device: u32, owner: Owner) -> ReplyEntry;
-        mkdir(parent: INodeNo, name: &OsStr, mode: u32, umask: u32, owner: Owner) -> ReplyEntry;
-        symlink(parent: INodeNo, name: &OsStr, target: &Path, owner: Owner) -> ReplyEntry;
+        mknod(
+            parent: INodeNo, name: &OsStr, kind: FileType, mode: Mode, umask: Mode, device: u32, owner: Owner,
+            labels: &[SecurityContext<'_>]
+        ) -> ReplyEntry;
+        mkdir(parent: INodeNo, name: &OsStr, mode: Mode, umask: Mode, owner: Owner, labels: &[SecurityContext<'_>]) -> ReplyEntry;
+        symlink(parent: INodeNo, name: &OsStr, target: &Path, owner: Owner, labels: &[SecurityContext<'_>]) -> ReplyEntry;
         link(node: INodeNo, parent: INodeNo, name: &OsStr) -> ReplyEntry;
         create(
-            parent: INodeNo, name: &OsStr, mode: u32, umask: u32, flags: i32, drops_privileges: bool, owner: Owner
+            parent: INodeNo, name: &OsStr, mode: Mode, umask: Mode, flags: OpenFlags, drops_privileges: bool, owner: Owner,
+            labels: &[SecurityContext<'_>]
         ) -> ReplyCreate;
-        tmpfile(parent: INodeNo, mode: u32, umask: u32, flags: i32, drops_privileges: bool, owner: Owner) -> ReplyCreate;
+        tmpfile(
+            parent: INodeNo, mode: Mode, umask: Mode, flags: OpenFlags, drops_privileges: bool, owner: Owner,
+            labels: &[SecurityContext<'_>]
+        ) -> ReplyCreate;
         unlink(parent: INodeNo, name: &OsStr) -> ReplyEmpty;
         rmdir(parent: INodeNo, name: &OsStr) -> ReplyEmpty;
         rename(
@@ -246,11 +252,11 @@ impl Filesystem for Dispatcher {
     }
 
     forward! { calls, as_task, ONCE;
-        fallocate(node: INodeNo, handle: FileHandle, offset: u64, length: u64, mode: i32) -> ReplyEmpty;
+        fallocate(node: INodeNo, handle: FileHandle, offset: u64, length: u64, mode: FallocateFlags) -> ReplyEmpty;
         copy_file_range(
             source: INodeNo, source_handle: FileHandle, source_offset: u64, target: INodeNo, handle: FileHandle, offset: u64,
             length: u64, flags: CopyFileRangeFlags
-        ) -> ReplyWrite;
+        ) -> ReplyCopyFileRange;
     }
 
     // Releases count towards the same limit of background requests as read-ahead and the writing of pages.
@@ -262,20 +268,15 @@ impl Filesystem for Dispatcher {
     }
 
     forward! { pages, anywhere, ONCE;
-        setattr(
-            node: INodeNo, mode: Option<u32>, uid: Option<u32>, gid: Option<u32>, size: Option<u64>,
-            atime: Option<TimeOrNow>, mtime: Option<TimeOrNow>, ctime: Option<SystemTime>, handle: Option<FileHandle>,
-            crtime: Option<SystemTime>, chgtime: Option<SystemTime>, bkuptime: Option<SystemTime>,
-            flags: Option<BsdFileFlags>, drops_privileges: bool
-        ) -> ReplyAttr;
+        setattr(node: INodeNo, changes: SetAttr, handle: Option<FileHandle>, drops_privileges: bool) -> ReplyAttr;
     }
 
     // A wait for a lock may last for ever, and only a task is interrupted when the mount ends.
     forward! { locks, as_task, REPEATABLE;
-        getlk(node: INodeNo, handle: FileHandle, owner: LockOwner, start: u64, end: u64, kind: i32, pid: u32) -> ReplyLock;
+        getlk(node: INodeNo, handle: FileHandle, owner: LockOwner, start: u64, end: u64, kind: LockType) -> ReplyLock;
         setlk(
-            node: INodeNo, handle: FileHandle, owner: LockOwner, start: u64, end: u64, kind: i32, pid: u32, waits: bool
+            node: INodeNo, handle: FileHandle, owner: LockOwner, start: u64, end: u64, kind: LockType, pid: u32, waits: bool
         ) -> ReplyEmpty;
-        flock(node: INodeNo, handle: FileHandle, owner: LockOwner, kind: i32, pid: u32, waits: bool) -> ReplyEmpty;
+        flock(node: INodeNo, handle: FileHandle, owner: LockOwner, kind: LockType, pid: u32, waits: bool) -> ReplyEmpty;
     }
 }

@@ -38,6 +38,9 @@ pub(super) fn negotiate(config: &mut KernelConfig, context: &Context, allows_idm
     added.map_err(|missing| {
         io::Error::other(format!("the kernel does not support the FUSE capabilities {missing:?}"))
     })?;
+    // With the first, the parts of one direct write would arrive in any order, and an append could be scrambled. The second changes
+    // the format of a request, so that the previous release could not take over the connection.
+    config.remove_capabilities(InitFlags::FUSE_ASYNC_DIO | InitFlags::FUSE_SETXATTR_EXT);
     config.set_max_write(WRITE_BYTES_MAX).expect("16 MiB are allowed");
     config
         .set_max_background(context.background_max)

@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use fuser::asynchronous::{
     AsyncFilesystem, AttrResponse, DirEntPlusList, DirEntPlusListBuilder, EntryResponse, IoctlResponse, LockResponse,
-    OpenResponse, ReadResponse, RequestContext as Request, Result, SetAttr, StatfsResponse, WriteData,
+    OpenResponse, ReadResponse, RequestContext as Request, Result, StatfsResponse, WriteData,
 };
 use fuser::{
     CopyFileRangeFlags, Errno, FallocateFlags, FileHandle, FileType, FopenFlags, INodeNo, IoctlFlags, LockOwner,
-    LockType, Mode, OpenFlags, Owner, RenameFlags, TimeOrNow, Whence, WriteFlags, XattrFlags,
+    LockType, Mode, OpenFlags, Owner, RenameFlags, SecurityContext, SetAttr, TimeOrNow, Whence, WriteFlags, XattrFlags,
 };
 use futures_util::FutureExt as _;
 use gabion_client::TimeSplit;
@@ -117,6 +117,7 @@ impl AsyncFilesystem for Requests {
         umask: Mode,
         device: u32,
         owner: Owner,
+        _: &[SecurityContext<'_>],
     ) -> Result<EntryResponse> {
         let device = DeviceNumber {
             major: major(device.into()) as u32,
@@ -143,6 +144,7 @@ impl AsyncFilesystem for Requests {
         mode: Mode,
         umask: Mode,
         owner: Owner,
+        _: &[SecurityContext<'_>],
     ) -> Result<EntryResponse> {
         let mode = self.new_mode(mode, umask);
         let new = EditAction::Mkdir { parents: false, mode };
@@ -156,6 +158,7 @@ impl AsyncFilesystem for Requests {
         name: &OsStr,
         target: &Path,
         owner: Owner,
+        _: &[SecurityContext<'_>],
     ) -> Result<EntryResponse> {
         let target = stored(target.as_os_str())?.into_owned();
         let new = EditAction::Symlink { target };
@@ -177,6 +180,7 @@ impl AsyncFilesystem for Requests {
         flags: OpenFlags,
         _: bool,
         owner: Owner,
+        _: &[SecurityContext<'_>],
     ) -> Result<(EntryResponse, OpenResponse)> {
         let making = self.fs.make_unnamed(
             Node(parent.0),
@@ -203,6 +207,7 @@ impl AsyncFilesystem for Requests {
         flags: OpenFlags,
         drops_privileges: bool,
         owner: Owner,
+        _: &[SecurityContext<'_>],
     ) -> Result<(EntryResponse, OpenResponse)> {
         let name = stored(name)?;
         let call = Creation {
@@ -551,6 +556,7 @@ impl AsyncFilesystem for Requests {
         name: &OsStr,
         value: &[u8],
         flags: XattrFlags,
+        _: bool,
     ) -> Result<()> {
         if let Some(kind) = self.fs.acl_kind(text(name)?) {
             let setting = self.fs.set_acl(Node(node.0), kind, value, caller(request));

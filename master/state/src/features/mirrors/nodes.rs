@@ -34,7 +34,7 @@ pub(super) fn read(rows: &dyn Rows, root: Ino, (ino, inode): (Ino, &Inode), at: 
     let entries_modified = total.transpose()?.and_then(|total| total.modified());
     // An access time makes a directory explicit at the target, in every release. Without one, a mount shows this same time.
     let is_explicit = inode.is_directory() && inode.placed.is_some();
-    let shown = is_explicit.then(|| entries_modified.unwrap_or(inode.modified()));
+    let shown = is_explicit.then(|| entries_modified.unwrap_or_else(|| inode.modified()));
     Ok(Node {
         mode: inode.mode & 0o7777,
         modified: inode.modified(),

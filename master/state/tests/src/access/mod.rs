@@ -132,7 +132,7 @@ pub use samples;
 
 /// Returns how many variants of the enum `T` the decoder knows.
 pub fn variants<T: serde::de::DeserializeOwned>() -> usize {
-    let is_cut_short = |error| error == DecodeError::Malformed(postcard::Error::DeserializeUnexpectedEnd);
+    let is_cut_short = |error| error == DecodeError::Truncated;
     (0..128)
         .take_while(|number| decode::<T>(&[*number]).err().is_none_or(is_cut_short))
         .count()

@@ -1,7 +1,8 @@
 //! Random histories. The expected figures come from really deleting things in a copy of the state, and adding up what is left.
 
 use gabion_protocol::messages::master::{
-    Change, ChangeOptions, CopyFiles, Edit, EditAction, FileChange, FreedSpace, SpaceParts, TreeParts, TreeSpace, VersionChange,
+    Change, ChangeOptions, CopyFiles, Edit, EditAction, FileChange, FreedSpace, SpaceParts, TreeParts, TreeSpace,
+    VersionChange,
 };
 use gabion_state::erasure::ErasureStep;
 use gabion_state::key::{ChunkKey, ReplicaState};
@@ -239,7 +240,13 @@ fn the_parts_and_the_dry_runs_equal_what_deletions_free() {
 #[test]
 fn each_part_counts_at_the_path_that_it_has_or_had() {
     let machine = &mut start(LEVEL_KNOWN);
-    for (at, length) in [("/a/d/live", 1), ("/a/d/pinned", 10), ("/a/gone/f", 100), ("/ab/f", 7), ("/v/d/f", 1000)] {
+    for (at, length) in [
+        ("/a/d/live", 1),
+        ("/a/d/pinned", 10),
+        ("/a/gone/f", 100),
+        ("/ab/f", 7),
+        ("/v/d/f", 1000),
+    ] {
         put(machine, at, &[length]);
     }
     let (top, name) = (FsPath::root(), "s".to_owned());
@@ -249,7 +256,11 @@ fn each_part_counts_at_the_path_that_it_has_or_had() {
     put(machine, "/v/d/f", &[2000]);
     let file = read::stat(&machine.rows, &path("/a/d/live")).unwrap().ino;
     for at in ["/a/d/link", "/b/link"] {
-        run(machine, edit(at, EditAction::HardLink { file }, ChangeOptions::default())).unwrap();
+        run(
+            machine,
+            edit(at, EditAction::HardLink { file }, ChangeOptions::default()),
+        )
+        .unwrap();
     }
     for _ in ["before the deleted file is reclaimed", "afterwards"] {
         for (top, expected) in [

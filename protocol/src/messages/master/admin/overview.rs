@@ -307,7 +307,7 @@ impl Overview {
     #[must_use]
     pub fn fitting_a_message(&self) -> Self {
         fn bytes(value: &impl Serialize) -> usize {
-            postcard::to_stdvec(value).map_or(usize::MAX, |bytes| bytes.len())
+            postcard::to_vec(value).map_or(usize::MAX, |bytes| bytes.len())
         }
         let mut fitting = Self {
             servers: Vec::new(),

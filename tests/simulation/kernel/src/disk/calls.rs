@@ -26,6 +26,7 @@ const OUTSIDE_BYTES: u64 = 8 << 30;
 const FIRST_DEVICE: u32 = 1 << 19;
 
 override_libc! {
+    #[expect(invalid_runtime_symbol_definitions, reason = "the macro declares variadic arguments as fixed ones")]
     fn open(path: *const c_char, flags: c_int, mode: c_uint) -> c_int {
         // All hosts would share the real one. Without it, they are told apart by their names.
         if as_path(path).ends_with("random/boot_id") {

@@ -115,7 +115,7 @@ fn offset(number: u64) -> usize {
 
 /// Returns the record number and the piece of each sector, or `None` for a sector that is damaged.
 fn sectors(bytes: &[u8]) -> impl Iterator<Item = Option<(u64, &[u8])>> {
-    bytes.chunks_exact(SECTOR_BYTES).map(|sector| {
+    bytes.as_chunks::<SECTOR_BYTES>().0.iter().map(|sector| {
         let (checked, crc) = sector.split_last_chunk()?;
         let (number, piece) = checked.split_first_chunk()?;
         (crc32fast::hash(checked) == u32::from_be_bytes(*crc)).then_some((u64::from_be_bytes(*number), piece))

@@ -143,7 +143,11 @@ impl World {
                 .unwrap()
                 .and_then(|total| total.modified());
             // This is the time that a mount shows.
-            let accessed = inode.posix.accessed.or(entries_modified).unwrap_or(inode.modified());
+            let accessed = inode
+                .posix
+                .accessed
+                .or(entries_modified)
+                .unwrap_or_else(|| inode.modified());
             let facts = (
                 first_names.entry(ino).or_insert_with(|| at.clone()).clone(),
                 (
