@@ -5,6 +5,7 @@ pub(crate) mod exactly_once;
 pub(crate) mod large_directory;
 pub(crate) mod linearizability;
 pub(crate) mod quotas;
+pub(crate) mod restored_versions;
 pub(crate) mod restores;
 pub(crate) mod search;
 pub(crate) mod snapshots;

@@ -70,6 +70,7 @@ fn edit_may_be_audited(edit: &Edit) -> bool {
         EditAction::Commit { .. } | EditAction::Compose { .. } | EditAction::CopyRange(_) => may_exist,
         EditAction::Update
         | EditAction::UpdateTarget
+        | EditAction::Revive { .. }
         | EditAction::Mkdir { .. }
         | EditAction::Symlink { .. }
         | EditAction::KeepOpen

@@ -7,6 +7,7 @@ use gabion_protocol::messages::master::{EditAction, Op};
 use super::comparison::{AT_ONCE, Origin, links};
 use super::steps::Link;
 use super::{Act, Report, Restore, Step};
+use crate::base::error::Context as _;
 use crate::connections::masters::verbatim;
 use crate::data::edit::entry;
 use crate::procedures::Control;
@@ -24,14 +25,17 @@ fn turn((index, step): &(usize, Step)) -> (u8, isize) {
     let is_copy = matches!(step.origin, Origin::Trash(_, Some(_)));
     let waits = isize::from(is_copy) + isize::from(matches!(step.link, Some(Link::Restored(_))));
     match step.act {
-        Act::Move if step.is_late => (6, index.cast_signed()),
+        Act::Move if step.is_late => (7, index.cast_signed()),
         Act::Move => (0, index.cast_signed()),
         Act::Remove if step.is_late => (3, 2 * depth - 1),
         Act::Remove => (1, 0),
         Act::Copy if waits == 0 && !step.is_late && length(&step.wanted) <= length(&step.present) => (2, 0),
         Act::Make => (3, 2 * depth),
         Act::Copy | Act::Change => (4, waits),
-        Act::Finish => (5, -depth),
+        Act::Finish => match step.origin {
+            Origin::Version(_, newer) => (5, newer.cast_signed()),
+            _ => (6, -depth),
+        },
     }
 }
 
@@ -156,6 +160,16 @@ impl Restore {
 
     async fn change(&self, step: &Step) -> Result<Option<Ino>, Error> {
         let (client, path, present) = (&self.client, &step.path, step.present.as_deref());
+        if let Origin::Version(source, _) = &step.origin {
+            let (names, action) = (
+                client.at(Ino::ROOT).no_symlinks(),
+                EditAction::Revive { source: source.clone() },
+            );
+            let answer = names.send(Ino::ROOT, path, action, ChangeOptions::default()).await;
+            return answer
+                .map(|_| None)
+                .context(|| format!("cannot restore the versions of {path}"));
+        }
         let mut options = unchanged(present);
         if let Some((parent, _)) = path.parent_and_name() {
             let (depth, directory) = (parent.names().count() as u32, self.inode(&parent)?);
@@ -290,11 +304,11 @@ impl Restore {
                             .then(|| AttributeChange::SettingsOf(stored.clone())),
                     );
                 }
-                changes.extend(
-                    wanted
-                        .versioning()
-                        .map(|_| AttributeChange::Versions(VersionChange::Enable)),
-                );
+                // The default retention waits, because the files get their own locks back.
+                if let Some(settings) = wanted.versioning() {
+                    changes.push(VersionChange::Enable.into());
+                    changes.extend(settings.has_object_lock.then(|| VersionChange::ObjectLock(None).into()));
+                }
                 EditAction::Mkdir {
                     parents: false,
                     mode: wanted.entry.mode,

@@ -137,6 +137,9 @@ async fn check_room(
             *sum += i128::from(more);
         }
     };
+    for (path, archive) in &of.archives {
+        count(path, true, archive.weight);
+    }
     for step in steps {
         match (step.act, step.present.as_deref(), &step.origin) {
             (Act::Move, Some(moved), Origin::Stored(from)) => {

@@ -10,6 +10,7 @@ use gabion_protocol::permissions::{ACCESS_ACL, Guard, OWNER_BITS, PastAccess, Pe
 use gabion_protocol::text::printable;
 
 use super::Options;
+use super::archives::Archive;
 use crate::base::error::{Context as _, unpack};
 use crate::procedures::snapshot::holds_same;
 use crate::procedures::tree::lookup::is_absent;
@@ -46,6 +47,8 @@ pub(super) enum Origin {
     Trash(TrashRef, Option<FileVersion>),
     /// It is a directory in the trash, whose entries are moved one by one.
     Opened(TrashRef),
+    /// It is a version at this path in a snapshot, and has this many newer ones.
+    Version(FsPath, usize),
     /// Only its description is left, which suffices for a directory or a symlink.
     Described,
     /// It is a directory of which nothing is known.
@@ -154,6 +157,8 @@ pub(super) struct Comparison<'a> {
     pub(super) moves: Vec<(FsPath, FsPath)>,
     /// The renames of an earlier restore that are undone after all other steps, in that order: from where, to where, and what.
     pub(super) returns: Vec<(FsPath, FsPath, Metadata)>,
+    /// The versioned directories whose versions come back from a snapshot.
+    pub(super) archives: BTreeMap<FsPath, Archive>,
 }
 
 /// Returns the filter for all that a restore brings back.
@@ -224,6 +229,7 @@ impl<'a> Comparison<'a> {
             pairs: BTreeMap::new(),
             moves: Vec::new(),
             returns: Vec::new(),
+            archives: BTreeMap::new(),
         })
     }
 

@@ -88,7 +88,7 @@ impl Comparison<'_> {
                 }
             }
         }
-        Ok(())
+        self.add_archives().await
     }
 
     /// Returns the path and the entry of the source in the nearest snapshot `name` that has it, and that the key may read.

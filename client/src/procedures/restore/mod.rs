@@ -16,6 +16,7 @@
 
 // The `from_*` modules fill a `Comparison`, `steps` decides what to do about it, and `check` refuses what would fail.
 mod apply;
+mod archives;
 mod calls;
 mod check;
 mod comparison;

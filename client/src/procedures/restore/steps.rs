@@ -7,7 +7,7 @@ use gabion_protocol::permissions::{Guard, Permissions};
 use super::Restore;
 use super::comparison::{Comparison, Old, Origin, Pair, Replaces, above, is_setting, links};
 use super::narrowing::{Narrowing, set_permissions};
-use crate::{ChangeOptions, Entry, Error, ErrorCode, FsPath, Ino, Metadata, Right};
+use crate::{ChangeOptions, Entry, Error, ErrorCode, FsPath, Ino, Metadata};
 
 /// The rules that delete a bucket's objects. They come back only if the bucket had them to the end.
 const LIFECYCLE: &str = "s3-bucket.lifecycle";
@@ -26,7 +26,7 @@ pub enum Act {
     Copy,
     /// Gives an existing entry its old attributes.
     Change,
-    /// Gives a directory what must wait until it has its entries.
+    /// Gives a directory what must wait until it has its entries, or a path one of its versions.
     #[doc(hidden)]
     Finish,
 }
@@ -434,16 +434,17 @@ impl<'a> Planner<'a> {
             wanted.attributes.extended.retain(|(name, _)| !is_identity(name));
         }
         if let (Some(_), Origin::Stored(stored)) = (wanted.versioning(), &old.origin) {
-            let is_possible =
-                of.is_in_place() && of.rights.allows(Right::Manage, path) && of.versioning_above(path).is_none();
+            let is_possible = of.may_version(path);
             let state = if is_possible {
                 "is versioned again"
             } else {
                 "is not versioned"
             };
-            of.warn(&format!(
-                "{path} {state}, and its old versions and their locks stay in {stored}/.versions"
-            ));
+            if !of.archives.contains_key(path) {
+                of.warn(&format!(
+                    "{path} {state}, and its old versions and their locks stay in {stored}/.versions"
+                ));
+            }
             wanted.versions.take_if(|_| !is_possible);
         }
     }
@@ -465,7 +466,7 @@ impl<'a> Planner<'a> {
                 Origin::Stored(_) => !is_same || !old.is_parent && !directory.keeps_newer && has_other_time,
                 Origin::Opened(_) => true,
                 Origin::Trash(..) => !is_same && !old.is_parent && directory.is_touched,
-                Origin::Described | Origin::Unknown => false,
+                Origin::Version(..) | Origin::Described | Origin::Unknown => false,
             };
             if is_due {
                 let step = Step::new(Act::Finish, path, present.as_ref().filter(|_| *is_same));
@@ -476,6 +477,13 @@ impl<'a> Planner<'a> {
                     ..step
                 });
             }
+        }
+        for (path, versions) in self.of.archives.values().flat_map(|archive| &archive.versions) {
+            let step = |(newer, stored): (usize, &FsPath)| Step {
+                origin: Origin::Version(stored.clone(), newer),
+                ..Step::new(Act::Finish, path, None)
+            };
+            self.restore.steps.extend(versions.iter().enumerate().map(step));
         }
         self.narrowing.warn(self.of);
         self.restore

@@ -47,6 +47,7 @@ pub(crate) fn edit_need(action: &EditAction) -> Need {
         | Is::CopyRange(_) | Is::Rename { .. } | Is::Remove | Is::RemoveAll | Is::MoveToTrash | Is::Trash { .. }
         | Is::Copy { .. } | Is::Link { .. } | Is::Restore { .. }
         | Is::HardLink { .. } | Is::CreateSpecial { .. } | Is::Exchange { .. } | Is::Version(_) => Need::Name,
+        Is::Revive { .. } => Need::Entry(Right::Manage),
     }
 }
 

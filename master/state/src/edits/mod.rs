@@ -28,7 +28,7 @@ use gabion_protocol::path::FsPath;
 use gabion_protocol::permissions::ACCESS_ACL;
 
 use crate::access::{inodes, requests};
-use crate::features::versions::drafts;
+use crate::features::versions::{drafts, revival};
 use crate::files::upload_end::{self, CommitChecksum};
 use crate::files::uploads::{self, Owner};
 use crate::files::{chunk_pools, file_copies, new_files, ranges, upload_targets};
@@ -364,6 +364,7 @@ fn act(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, target: &Target, wall_m
                 });
             restores::install(tx, (what, *ino), path?, *replace, may_link)
         }
+        EditAction::Revive { source } => revival::run(tx, source, path?).map(|()| Outcome::Done),
         EditAction::Share(range) => {
             let file = found()?;
             shared_bytes = sharing::share(tx, file, range, edit.options.no_symlinks, wall_ms)?;

@@ -86,6 +86,7 @@ fn creates_inode(action: &EditAction) -> Result<bool, Refusal> {
         | Is::Link { .. }
         | Is::UpdateTarget
         | Is::Restore { .. }
+        | Is::Revive { .. }
         | Is::Mkdir { parents: true, .. } => Err(Refusal::NotMutation),
         Is::CreateFile { options, .. } if options.parents => Err(Refusal::NotMutation),
         Is::Mkdir { .. }

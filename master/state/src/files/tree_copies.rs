@@ -359,7 +359,13 @@ fn copy_inode(
 }
 
 /// Gives `target` the attributes that `source` had at the revision `at`. History is searched only if `have_past`.
-fn copy_attributes(tx: &mut Tx<'_>, source: Ino, target: Ino, at: Revision, have_past: bool) -> Result<(), RowsError> {
+pub(crate) fn copy_attributes(
+    tx: &mut Tx<'_>,
+    source: Ino,
+    target: Ino,
+    at: Revision,
+    have_past: bool,
+) -> Result<(), RowsError> {
     let found = history::get(tx.rows(), &AttributesKey(source), have_past.then_some(at))?;
     // If attributes were set after the copy's revision and history has none, there were none then: they would have been
     // kept.

@@ -364,6 +364,7 @@ fn edit_rules(edit: &Edit) -> Rules<'_> {
         EditAction::CreateUnnamed { .. } => on("create an unnamed file in directory ", &edit.base).needs_space(),
         EditAction::Exchange { other, .. } => on("exchange ", other).and(" and ", &edit.path).needs_space(),
         EditAction::Restore { what, .. } => on("restore ", what).needs_space().needs_upgrade(true),
+        EditAction::Revive { .. } => on("restore a version of ", &edit.path).needs_space().needs_upgrade(true),
         EditAction::Share(_) => on("copy into file ", &edit.base).needs_space(),
         EditAction::Version(action) => match action {
             VersionAction::Update(_) => on("change ", &edit.path).needs_space(),

@@ -23,13 +23,24 @@ pub(super) fn insert(
     tx: &mut Tx<'_>,
     slot: &Slot,
     ino: Ino,
-    mut inode: Inode,
+    inode: Inode,
     mut version: Version,
 ) -> Result<(), ApplyError> {
     // A version that was shared by several paths may have the number of another path's null version.
     if is_ordinary(tx) && !version.is_null() {
         version.null_number = slot.old_null_number(tx.rows())?;
     }
+    store(tx, slot, ino, inode, version)
+}
+
+/// Does what [`insert`] does with a `version` that has the right number of the null version.
+pub(super) fn store(
+    tx: &mut Tx<'_>,
+    slot: &Slot,
+    ino: Ino,
+    mut inode: Inode,
+    version: Version,
+) -> Result<(), ApplyError> {
     if tx.get(&DentryKey::new(slot.root, VERSIONS_DIRECTORY))?.is_none() {
         let wall_ms = tx.client_clocks().wall_ms;
         entries::make(tx, slot.root, VERSIONS_DIRECTORY, MODE, wall_ms)?;

@@ -10,6 +10,7 @@
 //! | `attribute_rules` | what happens when attributes change |
 //! | `succession` | the number and the retention of a new version; delete markers |
 //! | `imports` | versions that keep the time which they had in another store |
+//! | `revival` | versions that come back from a snapshot |
 //! | `trees`, `large_moves`, `stand_ins` | moving a directory in one command, and in several |
 //! | `successors` | handing the attributes and the settings of a directory to the one that takes its entries |
 //! | `drafts` | when a file that is still being written needs no old version |
@@ -33,6 +34,7 @@ pub(crate) mod imports;
 pub(crate) mod large_moves;
 pub(crate) mod object_metadata;
 pub(crate) mod retention;
+pub(crate) mod revival;
 pub(crate) mod rules;
 pub(crate) mod settings;
 pub(crate) mod stand_ins;

@@ -166,6 +166,7 @@ pub(super) fn aimed_at(machine: &Machine, target: &Target, edit_options: &Change
         Write: Link { target: text(), replace: true, parents: true, modified_ms: None },
         Write: UpdateTarget,
         Write: Restore { what: target.trash.1.clone(), ino: target.trash.0.ino, replace: true },
+        Manage: Revive { source: own_file() },
     };
     let edits_from_target = [
         (Needs::Read, EditAction::Compose { sources: vec![file()] }),

@@ -261,6 +261,7 @@ impl Tree {
             | EditAction::Copy { .. }
             | EditAction::Link { .. }
             | EditAction::Restore { .. }
+            | EditAction::Revive { .. }
             | EditAction::UpdateTarget => return None,
         }
         if let Some(file) =

@@ -125,6 +125,8 @@ fn golden_restores() {
         replace: true,
     };
     assert_eq!(lines("", &[restore]), [" 1900070801"]);
+    let source = FsPath::root();
+    assert_eq!(lines("", &[master::EditAction::Revive { source }]), [" 1a012f"]);
     let times = master::AttributeChange::Times {
         modified: master::FileTime::new(1, 3),
         accessed: master::FileTime::new(2, 5),

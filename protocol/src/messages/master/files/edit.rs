@@ -170,6 +170,13 @@ pub enum EditAction {
         /// of the entry, which must be an empty directory.
         replace: bool,
     },
+    /// Brings back a version from a snapshot, with its id, its time and its lock. The current version passes those to its restored
+    /// copy at the place. Nothing happens if the version is there already, or would hide a newer state, so send the newest one first.
+    /// This needs the `manage` right on the versioned directory. Answer: `Response::Done`.
+    Revive {
+        /// The path of the version in the snapshot.
+        source: FsPath,
+    },
 }
 
 /// A range of a file that is copied. The masters see no bytes, so they can give each extent of the copy a CRC only if the range
