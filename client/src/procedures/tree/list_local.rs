@@ -19,6 +19,9 @@ use crate::{EntryKind, Error, ErrorCode, name_encoding};
 /// Why devices, pipes and sockets are skipped.
 pub(crate) const NO_FILE: &str = "not a regular file";
 
+/// The most descriptors that a walk holds. By default, it would hold one or two for each level of the tree.
+const OPEN_MAX: usize = 16;
+
 impl Listing {
     /// Lists a tree as [`Self::local`] does, on a thread that may block.
     pub(crate) async fn local_in_background(
@@ -52,19 +55,25 @@ impl Listing {
         }
         let mut walk = WalkDir::new(root)
             .min_depth(1)
+            .max_open(OPEN_MAX)
             .follow_links(what.dereference)
             .into_iter();
         while let Some(next) = walk.next() {
+            let is_loop = next.as_ref().is_err_and(|error| error.loop_ancestor().is_some());
             let (path, is_directory) = match &next {
                 Ok(entry) => (entry.path(), entry.file_type().is_dir()),
                 // A symlink that causes a loop stands for a directory. The kind of a missing target is not known.
-                Err(error) => (error.path().unwrap_or(root), error.loop_ancestor().is_some()),
+                Err(error) => (error.path().unwrap_or(root), is_loop),
             };
             let inside = path.strip_prefix(root).unwrap_or(path);
             let name = match is_exact {
                 true => Vec::from_iter(inside.iter().map(|name| names::stored(name).0)).join("/"),
                 false => inside.to_string_lossy().into_owned(),
             };
+            if is_loop {
+                // The walk has just reported this symlink as a directory.
+                listing.nodes.remove(&name);
+            }
             let bytes = inside.as_os_str().as_encoded_bytes();
             let is_excluded = !name.is_empty() && what.filter.excludes(bytes, is_directory);
             if is_excluded || !is_exact && inside.ends_with(SNAPSHOT_DIRECTORY) {
@@ -114,8 +123,11 @@ impl Listing {
 }
 
 fn failure(path: &Path, error: &walkdir::Error) -> Error {
-    let cause = error.io_error().map_or(std::io::ErrorKind::Other, std::io::Error::kind);
-    Error::file("read", path.display(), &cause.into())
+    let cause = match error.io_error() {
+        Some(cause) => cause.kind().into(),
+        None => std::io::Error::other("this symlink points to its own ancestor, which would cause a loop"),
+    };
+    Error::file("read", path.display(), &cause)
 }
 
 /// Reads as much of a local entry as a transfer keeps.
@@ -192,6 +204,20 @@ mod tests {
             ..Selection::default()
         };
         Listing::local(root, &what, &Reader::new(Keep::Content), false)
+    }
+
+    #[test]
+    fn a_symlink_that_causes_a_loop_is_a_failure_and_no_directory() {
+        let root = tempfile::tempdir().unwrap();
+        // The walk has closed the top of this tree when it meets the symlink.
+        let deep = "d/".repeat(2 * OPEN_MAX);
+        std::fs::create_dir_all(root.path().join(&deep)).unwrap();
+        std::os::unix::fs::symlink(root.path(), root.path().join(&deep).join("up")).unwrap();
+        let tree = list(root.path(), FOLLOW).unwrap();
+        assert_eq!((tree.nodes.len(), tree.failures.len()), (2 * OPEN_MAX + 1, 1));
+        let (name, failure) = &tree.failures[0];
+        assert_eq!(*name, format!("{deep}up"));
+        assert!(failure.to_string().contains("would cause a loop"), "{failure}");
     }
 
     #[test]
