@@ -4,9 +4,9 @@ use std::fmt;
 use std::hash::Hasher as _;
 use std::time::Duration;
 
-use crate::calls::threads;
 use crate::kernel::{Kernel, wait, with};
 use crate::network::Link;
+use crate::overrides::IS_SIMULATED;
 use crate::scheduler::{Host, Sleep, State};
 
 /// The stack of a process's first thread, as on Linux.
@@ -25,7 +25,7 @@ pub fn boot(seed: u64, name: &str, slot: usize, on_abort: fn() -> !) {
         kernel.add_thread();
         kernel.next_turn();
     });
-    threads::enter_simulation();
+    IS_SIMULATED.set(true);
 }
 
 /// Ends the real process. An ordinary exit would wait for the threads of RocksDB.

@@ -1,6 +1,5 @@
 //! Clocks and sleeps.
 
-use std::cell::Cell;
 use std::ffi::{c_int, c_void};
 use std::time::Duration;
 
@@ -14,13 +13,8 @@ const EPOCH: Duration = Duration::from_secs(1_893_456_000);
 /// The monotonic clock at the start.
 const UPTIME: Duration = Duration::from_secs(100_000);
 
-thread_local! {
-    /// How far the clocks of this thread are ahead of those of its host.
-    pub(super) static LEAD: Cell<Duration> = const { Cell::new(Duration::ZERO) };
-}
-
 fn read(clock: clockid_t) -> Duration {
-    let time = with(|Kernel { scheduler, .. }| {
+    with(|Kernel { scheduler, .. }| {
         let now = scheduler.now;
         let machine = scheduler.machine(scheduler.current_host());
         let offset = Duration::from_millis(machine.wall_offset_ms.unsigned_abs());
@@ -31,8 +25,7 @@ fn read(clock: clockid_t) -> Duration {
             (_, State::Suspended { since }) => UPTIME + since - machine.slept,
             _ => UPTIME + now - machine.slept,
         }
-    });
-    time + LEAD.get()
+    })
 }
 
 pub(super) fn duration(time: &timespec) -> Duration {

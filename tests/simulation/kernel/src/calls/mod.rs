@@ -6,4 +6,4 @@ mod directories;
 mod locks;
 mod machine;
 pub(crate) mod sockets;
-pub(crate) mod threads;
+mod threads;

@@ -3,11 +3,9 @@
 use std::ffi::{c_char, c_int, c_void};
 use std::ptr::without_provenance;
 use std::sync::{Arc, LazyLock};
-use std::time::Duration;
 
 use libc::{pthread_attr_t, pthread_t};
 
-use super::clocks::LEAD;
 use crate::kernel::{Gate, end_thread, obey_signals, wait, with};
 use crate::overrides::{IS_SIMULATED, outside};
 use crate::scheduler::{Event, Sleep};
@@ -35,29 +33,9 @@ extern "C" fn begin(start: *mut c_void) -> *mut c_void {
     // SAFETY: `pthread_create` has given this box to this thread.
     let start = unsafe { Box::from_raw(start.cast::<Start>()) };
     start.gate.pass();
-    enter_simulation();
+    IS_SIMULATED.set(true);
     finish_in_round(1);
     (start.routine)(start.argument)
-}
-
-/// Sends the further calls of this thread to the simulation.
-pub(crate) fn enter_simulation() {
-    IS_SIMULATED.set(true);
-    // parking_lot hands a lock over fairly whenever a timer in the lock's hash bucket has expired, so the order of threads would
-    // depend on addresses. It creates the buckets when a thread first parks. If that is in the far future, no timer ever expires.
-    LEAD.set(Duration::from_secs(1 << 40));
-    // SAFETY: No lock has this key, and the thread does not park, because the validation fails.
-    unsafe {
-        parking_lot_core::park(
-            0,
-            || false,
-            || (),
-            |_, _| (),
-            parking_lot_core::DEFAULT_PARK_TOKEN,
-            None,
-        )
-    };
-    LEAD.set(Duration::ZERO);
 }
 
 fn finish_in_round(round: usize) {
