@@ -20,7 +20,7 @@ mod golden;
 
 use std::convert::Infallible;
 
-use postcard::{DeserializerError, UnexpectedEnd};
+use postcard::DeserializerError;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -39,9 +39,9 @@ pub enum DecodeError {
     /// The bytes end in the middle of the message.
     #[error("the message ends unexpectedly")]
     Truncated,
-    /// postcard refuses the bytes.
-    #[error("the message is malformed: {0}")]
-    Malformed(DeserializerError<UnexpectedEnd, Infallible>),
+    /// The bytes hold a value that its type does not have, such as a variant of a later release.
+    #[error("the message has an unknown or invalid value")]
+    Malformed,
     /// This many bytes follow the message.
     #[error("the message has {0} unexpected trailing bytes")]
     Trailing(usize),
@@ -101,7 +101,7 @@ impl postcard::ser_flavors::Flavor for Output {
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
     let (message, rest) = postcard::take_from_bytes(bytes).map_err(|error| match error {
         DeserializerError::Decode(postcard::DecodeError::Pop(_)) => DecodeError::Truncated,
-        error => DecodeError::Malformed(error),
+        _ => DecodeError::Malformed,
     })?;
     if rest.is_empty() {
         Ok(message)

@@ -16,6 +16,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Buf as _, BufMut as _, Bytes};
+use gabion_protocol::messages;
 use openraft::EntryPayload;
 
 use crate::types::{Entry, LogId, LoggedCommand, MasterNode, Membership, Payload, StoredMembership, Vote, log_id};
@@ -122,11 +123,7 @@ fn membership_body(membership: &Membership) -> Result<Vec<u8>, CodecError> {
 
 fn membership_from(body: &[u8]) -> Result<Membership, CodecError> {
     let malformed = |why| malformed("membership", why);
-    let stored = postcard::take_from_bytes::<StoredMembers>(body);
-    let ((configs, nodes), rest) = stored.map_err(|error| malformed(error.to_string()))?;
-    if !rest.is_empty() {
-        return Err(malformed(format!("{} unexpected trailing bytes", rest.len())));
-    }
+    let (configs, nodes) = messages::decode::<StoredMembers>(body).map_err(|error| malformed(error.to_string()))?;
     if configs.is_empty() && nodes.is_empty() {
         return Ok(Membership::default());
     }
