@@ -77,7 +77,7 @@ impl Mount {
     /// Returns whether this is a Gabion mount.
     #[must_use]
     pub fn is_gabion(&self) -> bool {
-        // Before Linux 5.4, the mounts of root have no subtype.
+        // Before Linux 5.4, the mounts that root has made with an earlier release have no subtype.
         self.kind == "fuse.gabion" || (self.kind == "fuse" && self.cluster_directory().is_some())
     }
 

@@ -129,16 +129,6 @@ fn a_successor_has_the_options_of_a_first_mount() {
 }
 
 #[test]
-fn root_can_mount_if_the_kernel_refuses_the_subtype() {
-    needs!("strace");
-    let cluster = Cluster::borrowed();
-    run(
-        &Mount::prepare(&cluster),
-        "start failing mount EINVAL; touch $M/f; fails already gabion mount $M; gabion umount $M; wait $pid; [ $(layers) = 0 ]",
-    );
-}
-
-#[test]
 fn one_of_several_successors_replaces_a_dead_mount() {
     needs!();
     let cluster = Cluster::borrowed();

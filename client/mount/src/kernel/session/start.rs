@@ -33,24 +33,11 @@ impl Session {
         device: Option<OwnedFd>,
         has_keeper: bool,
     ) -> io::Result<Self> {
-        let start = |device: Option<OwnedFd>, config: Config| {
-            let dispatcher = Dispatcher::new(filesystem, options, runtime);
-            let gate = Arc::clone(&dispatcher.gate);
-            let session = match device {
-                Some(device) => fuser::Session::from_fd(dispatcher, device, config.acl, config)?,
-                None => fuser::Session::new(dispatcher, &options.mountpoint, &config)?,
-            };
-            io::Result::Ok((session, gate))
-        };
-        let (mut with_subtype, is_mounted) = (config(options), device.is_some());
-        // `MountOption::Subtype` reaches only fusermount3, which root does without.
-        with_subtype
-            .mount_options
-            .push(MountOption::CUSTOM("subtype=gabion".to_owned()));
-        let (session, gate) = match start(device, with_subtype) {
-            // The kernel refuses that option before Linux 5.4. `fuser` reports the errno only as text.
-            Err(error) if !is_mounted && error.to_string().contains("EINVAL") => start(None, config(options))?,
-            started => started?,
+        let (dispatcher, config) = (Dispatcher::new(filesystem, options, runtime), config(options));
+        let gate = Arc::clone(&dispatcher.gate);
+        let session = match device {
+            Some(device) => fuser::Session::from_fd(dispatcher, device, config.acl, config)?,
+            None => fuser::Session::new(dispatcher, &options.mountpoint, &config)?,
         };
         let (device, negotiated) = (session.as_fd().try_clone_to_owned()?, gate.negotiated());
         if has_keeper && InitFlags::from_bits_retain(negotiated.capabilities).contains(InitFlags::FUSE_HAS_RESEND) {
@@ -92,6 +79,7 @@ fn config(options: &MountOptions) -> Config {
     let mut config = Config::default();
     config.mount_options = vec![
         MountOption::FSName(format!("{SOURCE_PREFIX}{}", options.directory)),
+        MountOption::Subtype("gabion".to_owned()),
         MountOption::DefaultPermissions,
         MountOption::NoAtime,
         if options.read_only {
