@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use gabion_protocol::permissions::Class;
 use nix::unistd::{Gid, Uid, User, getgrouplist};
-use procfs_core::FromRead as _;
 use procfs_core::process::Status;
 
-use crate::kernel::callers::Caller;
+use crate::kernel::callers::{Caller, parse_proc};
 
 const CAP_DAC_OVERRIDE: u32 = 1;
 const CAP_DAC_READ_SEARCH: u32 = 2;
@@ -30,9 +29,7 @@ pub(crate) struct Credentials {
 impl Credentials {
     /// Asks the kernel about the caller's thread, or else the user database. Returns `None` if that database does not answer.
     pub(crate) async fn of(caller: Caller) -> Option<Self> {
-        let status = caller
-            .thread
-            .and_then(|thread| Status::from_file(format!("/proc/{thread}/status")).ok());
+        let status = parse_proc::<Status>(caller.thread, "status").await;
         // With ID mapping, the kernel names neither the user nor the group.
         if let Some(status) = status.filter(|status| caller.group.is_none() || caller.user == status.fuid) {
             let namespace = |process: &str| std::fs::read_link(format!("/proc/{process}/ns/user")).ok();
@@ -83,8 +80,8 @@ impl Credentials {
 
 /// Returns whether a file that belongs to `group` keeps its setgid bit when `caller` changes its ACL, its owner or its content.
 ///
-/// Linux clears the bit unless the program is in the file's group or is privileged. The kernel can tell a mount so, but `fuser`
-/// refuses such a request, so the mount must find out by itself.
+/// Linux clears the bit unless the program is in the file's group or is privileged. The kernel says so only in a longer format of
+/// requests, which the previous release could not take over, so the mount must find out by itself.
 pub(crate) async fn keeps_setgid(caller: Caller, group: u32) -> bool {
     // A mount with ID mapping is meant for other user namespaces.
     let is_privileged =
