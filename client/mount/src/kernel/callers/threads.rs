@@ -65,23 +65,27 @@ pub(crate) async fn until_scheduled(thread: u32) {
     }
 }
 
-/// Returns the first process of the program that `thread` works for. Programs such as `rsync` fork helpers, and `find` and `xargs` start
-/// a command many times.
+/// Returns the first process of the program that `thread` works for.
 pub(crate) async fn program_of(thread: u32) -> u32 {
     let Some(mut process) = parse_proc::<Status>(Some(thread), "status").await else {
         return thread;
     };
     for _ in 0..ANCESTORS_MAX {
         let parent = parse_proc::<Status>(Some(process.ppid.cast_unsigned()), "status").await;
-        let is_same_program = |parent: &Status| {
-            parent.euid == process.euid && (parent.name == process.name || ["find", "xargs"].contains(&&*parent.name))
-        };
-        match parent.filter(is_same_program) {
+        match parent.filter(|parent| works_for(&process, parent)) {
             Some(parent) => process = parent,
             None => break,
         }
     }
     process.tgid.cast_unsigned()
+}
+
+/// Returns whether `process` is a part of the program `parent`. Programs such as `rsync` fork helpers, and `find` and `xargs` start a
+/// command many times. The kernel's NFS server spreads one client's calls over processes that have no memory, like their parent.
+fn works_for(process: &Status, parent: &Status) -> bool {
+    let is_kernel = process.vmsize.is_none() && parent.vmsize.is_none();
+    parent.euid == process.euid
+        && (is_kernel || parent.name == process.name || ["find", "xargs"].contains(&&*parent.name))
 }
 
 /// Parses a `file` about `thread` from `/proc`, unless the mount cannot see that thread.
@@ -102,6 +106,19 @@ async fn read_proc(thread: Option<u32>, file: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_threads_of_the_nfs_server_are_one_program() {
+        let process = |name: &str, vmsize| {
+            let mut status = Status::from_file("/proc/self/status").unwrap();
+            (status.name, status.vmsize) = (name.to_owned(), vmsize);
+            status
+        };
+        assert!(works_for(&process("nfsd", None), &process("kthreadd", None)));
+        assert!(works_for(&process("rm", Some(1)), &process("xargs", Some(1))));
+        assert!(!works_for(&process("rm", Some(1)), &process("bash", Some(1))));
+        assert!(!works_for(&process("rm", Some(1)), &process("kthreadd", None)));
+    }
 
     #[test]
     fn only_a_thread_in_a_system_call_has_arguments() {
