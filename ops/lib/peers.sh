@@ -11,7 +11,6 @@ need_s3_stores() {
 
 # The compiler that checks the console's scripts, and what drives and signs in the browser.
 need_web_packages() {
-  have npm || install_packages 'to test the console' npm npm npm npm npm || true
   install_once "$1" node axe-core@4.14.2 oidc-provider@9.17.0 playwright-core@1.66.1 typescript@7.1.2
   export GABION_TEST_WEB_PACKAGES=$1/node/node_modules
   [ -d "$GABION_TEST_WEB_PACKAGES" ]
@@ -23,6 +22,6 @@ need_browser() {
 }
 
 check_web_scripts() {
-  "$GABION_TEST_WEB_PACKAGES/.bin/tsc" --noEmit --allowJs --checkJs --strict --target es2022 --moduleDetection force \
-    --lib es2022,dom,dom.iterable "$top"/client/web/assets/*.js
+  "$GABION_TEST_WEB_PACKAGES/.bin/tsc" --noEmit --allowJs --checkJs --strict --target es2025 --moduleDetection force \
+    --lib es2025,dom "$top"/client/web/assets/*.js
 }

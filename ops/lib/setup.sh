@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # Installs what a build needs and the machine lacks, through the system's package manager, saying so. Sourced.
-# need_build_tools: a C++ compiler and libclang, which the bindings of RocksDB are made with.
+# need_build_tools: a recent Rust, and a C++ compiler and libclang, which the bindings of RocksDB are made with.
 # need_check_tools: shellcheck, which reads the scripts.
 # need_https_tools: openssl, which creates certificates, and curl.
 # need_manual_tools DIR: mdBook, which builds the manual's site, and lychee, which checks its links.
@@ -40,8 +40,24 @@ have_libclang() {
   compgen -G '/Library/Developer/CommandLineTools/usr/lib/libclang.dylib' >/dev/null
 }
 
+# is_at_least FOUND NEEDED: compares two versions.
+is_at_least() { printf '%s\n' "$2" "$1" | sort -C -V; }
+
+# Succeeds if the tests can use this machine's Node.js, and otherwise says why not.
+have_node() {
+  local found needed=26
+  found=$(node --version 2>/dev/null) || found=none
+  if have npm && [ "$found" != none ] && is_at_least "${found#v}" "$needed"; then return; fi
+  say "note: some tests need Node.js $needed or later with npm (found: $found), and will be skipped; install it from https://nodejs.org"
+  return 1
+}
+
 need_build_tools() {
+  local found needed
   have cargo || fail "cannot find a Rust compiler (cargo) on this machine" "install one from https://rustup.rs"
+  found=$(cd "$top" && rustc --version | cut -d ' ' -f 2) needed=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' "$top/Cargo.toml")
+  is_at_least "$found" "$needed" ||
+    fail "Gabion needs Rust $needed or later, but this machine has $found" "run \`rustup update\`, or install Rust from https://rustup.rs"
   have c++ || have g++ || install_packages 'to compile RocksDB' g++ gcc-c++ gcc gcc-c++ g++ \
     || fail "a C++ compiler is missing and could not be installed automatically" "install g++ or clang++ and run this script again"
   have_libclang || install_packages 'to generate the RocksDB bindings' libclang-dev clang-devel clang clang-devel clang-dev \
@@ -71,6 +87,7 @@ need_https_tools() {
 install_once() {
   local dir=$1/$2 kind=$2
   shift 2
+  if [ "$kind" = node ] && ! have_node; then rm -rf "$dir"; return; fi
   [ "$(cat "$dir/installed" 2>/dev/null)" != "$*" ] || return 0
   say "installing $* in $dir"
   rm -rf "$dir"

@@ -54,3 +54,13 @@ fn a_checkout_never_runs_the_build_of_another() {
     assert_eq!(run_program(&first).text(), "first");
     assert_eq!(built(), before, "an unchanged checkout was compiled again");
 }
+
+#[test]
+fn the_scripts_refuse_a_rust_that_is_too_old() {
+    let home = tempfile::tempdir().unwrap();
+    let dir = checkout(home.path(), "later");
+    let manifest = MANIFEST.replace("edition", "rust-version = \"1.1000\"\nedition");
+    std::fs::write(dir.join("Cargo.toml"), manifest).unwrap();
+    let cargo = Tool::new(&dir.join("ops/cargo")).arg("--version");
+    cargo.run().fails(1, &["needs Rust 1.1000 or later", "rustup update"]);
+}

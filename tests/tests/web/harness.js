@@ -5,7 +5,6 @@ const { execFile, execFileSync, spawn } = require("node:child_process");
 const { once } = require("node:events");
 const fs = require("node:fs");
 const readline = require("node:readline");
-const { pathToFileURL } = require("node:url");
 const { promisify } = require("node:util");
 const { chromium } = require("playwright-core");
 
@@ -43,7 +42,7 @@ async function startConsole(...options) {
 
 /** Starts a provider for `people`, whose groups a test can change, and a console that uses it. `spoil` may change its tokens. */
 async function startWithProvider(people, { options = [], spoil = () => {} } = {}) {
-  const { default: Provider } = await import(pathToFileURL(require.resolve("oidc-provider")));
+  const { Provider } = require("oidc-provider");
   const provider = new Provider(issuer, {
     clients: [{ client_id: "gabion", client_secret: "se+cret", redirect_uris: [`${origin}/callback`], grant_types: ["authorization_code", "refresh_token"] }],
     claims: { profile: ["preferred_username"], groups: ["groups"] },

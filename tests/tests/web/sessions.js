@@ -1,7 +1,6 @@
 // What must not sign anybody in, and what must end a session or a link.
 
 const assert = require("node:assert/strict");
-const { pathToFileURL } = require("node:url");
 const { gabion, main, origin, put, signIn, startConsole, startWithProvider } = require("./harness.js");
 
 async function withoutProvider() {
@@ -23,7 +22,7 @@ main(async () => {
 
   const people = { ann: ["lab"], bob: ["lab"], eve: ["guests"], root: ["lab"], "group:lab": [] };
   const jose = require(require.resolve("jose", { paths: [require.resolve("oidc-provider")] }));
-  const { DEV_KEYSTORE } = await import(new URL("consts/index.js", pathToFileURL(require.resolve("oidc-provider"))));
+  const { DEV_KEYSTORE } = require("oidc-provider/lib/consts/index.js");
   const keys = { right: await jose.importJWK(DEV_KEYSTORE.keys[0], "RS256"), wrong: (await jose.generateKeyPair("RS256")).privateKey };
   let forgery;
   const spoil = async (tokens) => {
