@@ -24,7 +24,7 @@ impl Host {
         let refuse = |problem: &str, help: &str| Err(invalid(format!("{text:?} {problem}"), help));
         let help = "use host names or addresses that the other machines can reach, for example \
             a.example.net,10.0.0.2,fd00::3";
-        let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+        let bare = text.strip_circumfix('[', ']');
         match bare.unwrap_or(text).parse::<IpAddr>() {
             Ok(ip) if ip.is_unspecified() || ip.is_multicast() => {
                 return refuse("is not the address of a single machine", help);

@@ -134,7 +134,7 @@ fn out_of_range(key: &'static str, value: &dyn Display, range: &str) -> Result<(
 
 fn host(address: &str) -> &str {
     let (host, _) = address.rsplit_once(':').unwrap_or_default();
-    host.strip_prefix('[').and_then(|h| h.strip_suffix(']')).unwrap_or(host)
+    host.strip_circumfix('[', ']').unwrap_or(host)
 }
 
 fn check_address(key: &str, address: &str) -> Result<()> {

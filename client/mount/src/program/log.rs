@@ -65,8 +65,8 @@ fn directories() -> impl Iterator<Item = PathBuf> {
 /// Opens the log for `place` in `directory`. It names files, so other users may not read it.
 fn open_default(directory: &Path, place: &Path) -> io::Result<Log> {
     let name = place.to_string_lossy().replace('/', "-");
-    let start = (name.len().saturating_sub(NAME_BYTES_MAX)..name.len()).find(|start| name.is_char_boundary(*start));
-    let path = directory.join(format!("{}.log", name[start.unwrap_or(0)..].trim_start_matches('-')));
+    let start = name.ceil_char_boundary(name.len().saturating_sub(NAME_BYTES_MAX));
+    let path = directory.join(format!("{}.log", name[start..].trim_start_matches('-')));
     DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
     if path.metadata().is_ok_and(|log| log.len() >= BYTES_MAX) {
         std::fs::rename(&path, path.with_extension("log.old"))?;

@@ -33,7 +33,7 @@ pub(crate) fn decode(value: &str) -> Option<String> {
 }
 
 fn decode_word(word: &str) -> Option<Vec<u8>> {
-    let (charset, rest) = word.strip_prefix("=?")?.strip_suffix("?=")?.split_once('?')?;
+    let (charset, rest) = word.strip_circumfix("=?", "?=")?.split_once('?')?;
     if !["utf-8", "us-ascii"].contains(&charset.to_ascii_lowercase().as_str()) {
         return None;
     }

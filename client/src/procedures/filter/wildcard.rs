@@ -74,7 +74,7 @@ fn split_set(text: &str) -> Result<(String, &str), String> {
     loop {
         let class = rest
             .split_once(']')
-            .and_then(|(class, _)| class.strip_prefix("[:")?.strip_suffix(':'));
+            .and_then(|(class, _)| class.strip_circumfix("[:", ':'));
         let length = match (class, rest.strip_prefix('\\').unwrap_or(rest).chars().next()) {
             (Some(name), _) if CLASSES.contains(&name) => name.len() + "[::]".len(),
             (Some(name), _) => return Err(format!("`[:{name}:]` is not a character class")),

@@ -72,7 +72,7 @@ impl Peers {
     pub(crate) fn open(path: PathBuf) -> Result<Self, StoreError> {
         let mut state = State::default();
         if let Some(bytes) = durable::read_file(&path)? {
-            let text = String::from_utf8_lossy(&bytes).into_owned();
+            let text = String::from_utf8_lossy_owned(bytes);
             state.seen = parse(&text).ok_or_else(|| StoreError::damaged(&path, "it is not a valid list of peers"))?;
             state.enforced = true;
         }

@@ -182,7 +182,7 @@ pub fn stored_oldest(dir: &Path) -> Result<u32, StoreError> {
         return Ok(FIRST_ROOT);
     };
     let text = String::from_utf8_lossy(&bytes);
-    let number = text.strip_prefix(PREFIX).and_then(|rest| rest.strip_suffix('\n'));
+    let number = text.strip_circumfix(PREFIX, '\n');
     let number = number.and_then(|number| number.parse().ok());
     number
         .filter(|number| *number > FIRST_ROOT)

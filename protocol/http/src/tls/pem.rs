@@ -46,7 +46,7 @@ fn sections<T: PemObject>(text: &str, kind: &str, help: &'static str) -> Result<
 
 /// Returns the kind of section that `line` begins.
 fn label(line: &str) -> Option<&str> {
-    let label = line.strip_prefix("-----BEGIN ")?.strip_suffix(DASHES)?;
+    let label = line.strip_circumfix("-----BEGIN ", DASHES)?;
     (label.len() <= 40).then_some(label)
 }
 

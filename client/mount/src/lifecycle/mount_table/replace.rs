@@ -37,9 +37,7 @@ fn attach_new(path: &Path, options: &MountOptions) -> io::Result<OwnedFd> {
     let context = fsopen("fuse", FsOpenFlags::FSOPEN_CLOEXEC)?;
     let device = File::options().read(true).write(true).open("/dev/fuse")?;
     let mut source = format!("gabion:{}", options.directory);
-    while source.len() > VALUE_BYTES_MAX {
-        source.pop();
-    }
+    source.truncate(source.floor_char_boundary(VALUE_BYTES_MAX));
     for (key, value) in [
         ("source", source),
         ("subtype", "gabion".to_owned()),
