@@ -137,20 +137,15 @@ impl S3Route for Oracle {
     }
 }
 
-/// Returns whether `s3s` accepts the signature, or `None` if it refuses the name of the bucket or of the region.
+/// Returns whether `s3s` accepts the signature, or `None` if it refuses the path, the host or the name of the region.
 async fn verdict_of_s3s(service: &S3Service, head: &Parts) -> Option<bool> {
     let response = service
         .call(Request::from_parts(head.clone(), Body::empty()))
         .await
         .unwrap();
     let body = String::from_utf8(response.body().bytes().unwrap_or_default().into()).unwrap();
-    let is_about_names = [
-        "InvalidBucketName",
-        "InvalidURI",
-        "invalid credential region",
-        "invalid header: Host",
-    ]
-    .map(|text| body.contains(text));
+    let is_about_names =
+        ["InvalidURI", "invalid credential region", "invalid header: Host"].map(|text| body.contains(text));
     (!is_about_names.contains(&true)).then(|| response.status() == StatusCode::OK)
 }
 
@@ -176,7 +171,7 @@ async fn the_verdict_is_that_of_s3s() {
                 continue;
             };
             let found = is_accepted(&head, SECRET, now_ms);
-            // s3s does not mind if a header is unsigned, or if a signed one is missing.
+            // s3s accepts the names of the signed headers in any order and letter case.
             let is_stricter = changed.0[SIGNED] != original.0[SIGNED] && !found;
             // Some clients sign a path as they send it, and s3s allows that only for some paths.
             let is_raw_path = is_signed_again && changed.0[TARGET].contains('%') && found;
