@@ -80,7 +80,7 @@ fn extend(tx: &mut Tx<'_>, (file, content): (Ino, &Content), copy: Ino) -> Resul
         let skip = kept.length - row.offset;
         extents.push((start, extent.part(skip, extent.length - skip, since)));
     }
-    let end = next.unwrap_or(content.length.max(kept.length));
+    let end = next.unwrap_or_else(|| content.length.max(kept.length));
     kept.holes += end - kept.length;
     for (row, extent) in extents {
         chunks::add_reference(tx, extent.chunk)?;

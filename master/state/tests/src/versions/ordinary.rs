@@ -363,7 +363,7 @@ fn a_file_beyond_that_limit_is_truncated_in_steps_and_the_trash_keeps_it() {
     assert_eq!(key::get(&world.machine.rows, &key::TruncationKey(file)).unwrap(), None);
     let trash = read::trash_below(&world.machine.rows, &path("/f"), None, 9).unwrap();
     assert_eq!(trash.entries.len(), 1);
-    let what = gabion_protocol::messages::master::TrashRef::Ino(trash.entries[0].id.ino);
+    let what = TrashRef::Ino(trash.entries[0].id.ino);
     let to = Some(path("/back"));
     world.run(ClientCommand::Restore { what, to }).unwrap();
     assert!(world.read(&path("/back")) == content, "the copy differs");

@@ -276,7 +276,7 @@ fn the_trash_follows_a_saved_file_that_has_left_its_path() {
                 .unwrap()
                 .removed
                 .0;
-            let entries = vec![gabion_protocol::messages::master::TrashId { ino, removed }];
+            let entries = vec![TrashId { ino, removed }];
             world.run(ClientCommand::EmptyTrash { entries }).unwrap();
         }
         world.wait(2 * DAY_MS);
