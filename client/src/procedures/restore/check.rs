@@ -248,7 +248,7 @@ fn check_account(of: &Comparison<'_>, steps: &[Step], account: &Account) -> Resu
     {
         let parent = above(&step.path).next().and_then(|above| of.pairs.get(&above));
         // A directory that the restore brings back is filled as it was.
-        let Some(parent) = parent.map_or(Some(of.root.clone()), |pair| pair.kept().map(Permissions::of)) else {
+        let Some(parent) = parent.map_or_else(|| Some(of.root.clone()), |pair| pair.kept().map(Permissions::of)) else {
             continue;
         };
         let is_allowed = match of.pairs[&step.path].present.as_ref().filter(|_| step.act != Act::Move) {
