@@ -280,6 +280,11 @@ impl Context {
 
     /// Returns at most `limit` entries of the directory at `place` after the name `after`. Fails as [`gabion_client::At::list`] does.
     pub(crate) async fn list(&self, place: &Place, after: Option<&str>, limit: u32) -> Result<MetadataPage, Error> {
+        if place.is_in_snapshot() {
+            // The kernel treats each entry like the answer to a lookup.
+            let filter = place.filter(AttributeFilter::for_stat());
+            return self.client.at(place.base).list(&place.path, after, limit, filter).await;
+        }
         match &self.write_back {
             Some(write_back) => write_back.list(place.base, &place.path, after, limit).await,
             None => self.leases.list(place.base, &place.path, after, limit).await,
