@@ -61,7 +61,13 @@ impl<'a> Narrowing<'a> {
             let names = self.names.get(&old.found.entry.ino).into_iter().flatten().copied();
             let others = old.last.as_deref().into_iter().chain(names);
             sides.extend(others.map(|found| relaxed(Permissions::of(found), is_other(found))));
-            for guard in old.found.past.iter().flat_map(|past| &past.entries) {
+            // A file that already has the old content reveals nothing new.
+            let past = old
+                .found
+                .past
+                .iter()
+                .filter(|_| !pair.is_same || kind == NewEntry::Directory);
+            for guard in past.flat_map(|past| &past.entries) {
                 let mut last = relaxed(guard.permissions(), pair.present.is_some());
                 (last.default_acl, last.windows_acl) = (sides[0].default_acl.clone(), sides[0].windows_acl.clone());
                 sides.push(last);
