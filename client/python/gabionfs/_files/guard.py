@@ -51,8 +51,17 @@ def remember_uncaught() -> None:
 def _callers() -> Iterator[FrameType]:
     frame: FrameType | None = sys._getframe(2)
     while frame is not None:
-        yield frame
+        if not _is_cleanup_of_fsspec(frame):
+            yield frame
         frame = frame.f_back
+
+
+def _is_cleanup_of_fsspec(frame: FrameType) -> bool:
+    """fsspec closes files through its own `ExitStack`, which ends normally even if the program's block has failed."""
+    caller: FrameType | None = frame
+    while caller is not None and package(caller) == "contextlib":
+        caller = caller.f_back
+    return caller is not None and caller is not frame and package(caller) == "fsspec"
 
 
 def is_program_calling() -> bool:
