@@ -2,6 +2,13 @@
 
 use std::collections::BTreeMap;
 
+/// The attribute that holds the ACL which decides who may access an entry.
+pub const ACCESS_ACL: &str = "gabion.acl";
+/// The attribute that holds the ACL which new entries of a directory inherit.
+pub const DEFAULT_ACL: &str = "gabion.acl.default";
+/// The names of both attributes.
+pub const ACL_ATTRIBUTES: [&str; 2] = [ACCESS_ACL, DEFAULT_ACL];
+
 /// Whether a name in an ACL is that of a user or of a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Class {

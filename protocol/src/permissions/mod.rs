@@ -14,7 +14,7 @@ mod past;
 mod tests;
 mod text;
 
-pub use acl::{Acl, Class};
+pub use acl::{ACCESS_ACL, ACL_ATTRIBUTES, Acl, Class, DEFAULT_ACL};
 pub use check::{Account, READ, SEARCH, WRITE};
 pub use guards::{Guard, PastAccess};
 pub use intent::{Destination, Intent, Lost, decide};
@@ -24,12 +24,6 @@ pub use text::{ACL_BYTES_MAX, AclError};
 
 use crate::messages::master::{Attributes, Metadata, without_privileges};
 
-/// The attribute that holds the ACL which decides who may access an entry.
-pub const ACCESS_ACL: &str = "gabion.acl";
-/// The attribute that holds the ACL which new entries of a directory inherit.
-pub const DEFAULT_ACL: &str = "gabion.acl.default";
-/// The names of both attributes.
-pub const ACL_ATTRIBUTES: [&str; 2] = [ACCESS_ACL, DEFAULT_ACL];
 /// The attribute in which Samba stores the ACL of Windows. Only Samba applies it, and the mode may allow much more.
 pub const WINDOWS_ACL: &str = "security.NTACL";
 

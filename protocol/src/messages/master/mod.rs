@@ -71,8 +71,7 @@ pub use files::namespace::{
     ChunkGrant, CopyFiles, Entry, EntryKind, Extent, FileVersion, Located, Page, Seal, UploadOptions,
 };
 pub use files::posix::{
-    Allocation, DeviceNumber, FileTime, Mutated, Mutation, MutationTimes, PosixStat, SharedRange, SpecialFile,
-    without_privileges,
+    Allocation, DeviceNumber, Mutated, Mutation, MutationTimes, PosixStat, SharedRange, SpecialFile, without_privileges,
 };
 pub use files::quota::{QuotaChange, QuotaLimits, QuotaReport, QuotaUse, SizeHint};
 pub use files::record::{AppendBatch, AppendCommand, RecordPosition, SignedAppend};
@@ -82,6 +81,7 @@ pub use files::snapshots::{
     DiffPage, LockEnd, SnapshotAfter, SnapshotAnswer, SnapshotChange, SnapshotDetails, SnapshotInfo, SnapshotPage,
     SnapshotQuery,
 };
+pub use files::time::FileTime;
 pub use files::trash::{
     Actor, DirectoryRemoval, KeptIn, TrashAfter, TrashCause, TrashEntry, TrashId, TrashLoss, TrashOrigin, TrashPage,
     TrashRef, TrashTotals, is_temporary,

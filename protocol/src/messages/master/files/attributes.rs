@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::posix::FileTime;
+use super::time::FileTime;
 use super::versions::VersionChange;
 use crate::ids::Ino;
 use crate::path::FsPath;

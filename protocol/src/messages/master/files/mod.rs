@@ -15,6 +15,7 @@ pub(super) mod replica;
 pub(super) mod schedules;
 pub(super) mod shard_extents;
 pub(super) mod snapshots;
+pub(super) mod time;
 pub(super) mod trash;
 pub(super) mod tree;
 pub(super) mod versions;

@@ -135,7 +135,7 @@ pub struct TrashOrigin {
     /// How long it had existed, in milliseconds. For a truncated file, this is the time since its last change.
     pub lived_ms: Option<u64>,
     /// The modification time that the directory had before.
-    pub directory_modified: Option<super::posix::FileTime>,
+    pub directory_modified: Option<super::time::FileTime>,
 }
 
 impl TrashOrigin {
