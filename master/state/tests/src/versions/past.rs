@@ -470,7 +470,16 @@ fn a_directory_shows_the_snapshots_above_it_to_those_who_may_read_them() {
     // The history of `/v/d` does not include what this directory held under another path.
     for expected in [&["own"][..], &["own", "top"]] {
         assert_eq!(listed(&world, "guest"), expected);
-        assert_eq!(world.earlier("guest", "/v/d/sub").0.len(), expected.len());
+        let (mut snapshots, mut others) = (Vec::new(), Vec::new());
+        for state in world.earlier("guest", "/v/d/sub").0 {
+            match state.store {
+                Store::Snapshot { name, .. } => snapshots.push(name),
+                _ => others.push((state.path, state.event)),
+            }
+        }
+        snapshots.sort();
+        assert_eq!(snapshots, expected);
+        assert_eq!(others, [(path("/v/d/sub/f"), HistoryEvent::Replaced)]);
         for name in ["above", "own", "top"] {
             let at = path(&format!("/v/d/sub/.snapshot/{name}/f"));
             let is_read = world
