@@ -11,6 +11,7 @@ use gabion_client::{
     AttributeFilter, ChangeOptions, Channel, ChannelOptions, Client, Error, ErrorCode, FileReader, FsPath, Ino, Leases,
     Metadata, MetadataPage, Precondition, for_actors,
 };
+use gabion_protocol::access::Reach;
 use gabion_protocol::limits::{CHUNK_BYTES_DEFAULT, PACKET_BYTES};
 use gabion_protocol::locks::LockScope;
 use gabion_protocol::messages::master::{Actor, Edit, EditAction, Mutated};
@@ -86,6 +87,8 @@ pub(crate) struct Context {
     pub(crate) directory: FsPath,
     /// The directories that the key has been granted at some time since the mount began.
     pub(crate) granted: Mutex<BTreeSet<FsPath>>,
+    /// Whether the mount began above the key's grants, so that a new grant can add directories to it.
+    pub(crate) is_above_grants: bool,
     pub(crate) is_read_only: bool,
     /// Whether removals ask for the trash. The masters decide each time whether the cluster has one.
     pub(crate) uses_trash: bool,
@@ -166,7 +169,7 @@ impl Context {
             Some(origin) => origin.negotiated.has_acls(),
             None => options.acl,
         };
-        let grants = client.rights().await?.rights.grants;
+        let rights = client.rights().await?.rights;
         let journal = Arc::new(Journal::default());
         let writer = client.sibling();
         let channel = Arc::new(client.channel(ChannelOptions {
@@ -189,7 +192,8 @@ impl Context {
             write_back,
             writer,
             directory: directory.clone(),
-            granted: Mutex::new(grants.into_iter().map(|grant| grant.path).collect()),
+            is_above_grants: rights.reach(directory.as_str()) == Reach::Ancestor,
+            granted: Mutex::new(rights.grants.into_iter().map(|grant| grant.path).collect()),
             is_read_only,
             uses_trash: !options.bypass_trash,
             wait,

@@ -104,9 +104,15 @@ fn a_withdrawn_directory_does_not_look_removed() {
     }
     let cluster = Cluster::plan().masters(1).start();
     let (ann, _) = two_teams(&cluster);
-    for (granted, directory) in [("/teams/b", "/"), ("/teams", "/teams")] {
+    for (granted, directory, is_late) in [
+        ("/teams/b", "/", false),
+        ("/teams", "/teams", false),
+        ("/teams", "/", true),
+    ] {
+        let early_mount = is_late.then(|| mount(&cluster, &ann, &[directory]));
         operate(&cluster, &format!("admin key grant ann {granted} --read --apply"));
-        let (mount, teams) = (mount(&cluster, &ann, &[directory]), &"/teams/"[directory.len()..]);
+        let mount = early_mount.unwrap_or_else(|| mount(&cluster, &ann, &[directory]));
+        let teams = &"/teams/"[directory.len()..];
         let copy = format!("rsync -r --delete ./{teams} $L/copy");
         mount.run(&copy);
         operate(&cluster, &format!("admin key withdraw ann {granted} --apply"));

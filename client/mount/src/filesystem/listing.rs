@@ -197,7 +197,13 @@ impl Filesystem {
         };
         let entry = &own.metadata.entry;
         // The masters show the directories above a grant in this way.
-        if (entry.mode, entry.length) != (0o555, 0) {
+        let is_bare = (entry.mode, entry.length) == (0o555, 0);
+        // A new grant must be remembered before a program copies what it shows.
+        let may_be_new = self.context.is_above_grants && {
+            let (path, granted) = (self.context.probable_path(entry.ino), self.context.granted.lock());
+            path.is_none_or(|path| !granted.iter().any(|known| known.holds(&path)))
+        };
+        if !is_bare && !may_be_new {
             return Ok(());
         }
         let rights = self.context.client.rights().await.map_err(by_inode)?.rights;
@@ -213,7 +219,7 @@ impl Filesystem {
         };
         let mut granted = self.context.granted.lock();
         granted.extend(rights.grants.iter().map(|grant| grant.path.clone()));
-        let mut lost = granted.iter().filter(|path| reach(path) != Reach::Inside);
+        let mut lost = granted.iter().filter(|path| is_bare && reach(path) != Reach::Inside);
         lost.find(|lost| is_missed(lost)).map_or(Ok(()), |lost| {
             tracing::warn!(%lost, "a listing ends with EACCES, because the key has lost a grant; mount again to accept that");
             Err(Errno::EACCES)
