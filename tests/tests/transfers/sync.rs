@@ -7,7 +7,7 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
 
 use gabion_tests::cluster::Cluster;
-use gabion_tests::command::left_in;
+use gabion_tests::command::{Tool, left_in};
 use gabion_tests::{content, skip};
 use rustix::fs::{XattrFlags, getxattr, setxattr};
 
@@ -361,6 +361,31 @@ fn a_local_snapshot_directory_is_reported_as_a_reserved_name() {
     assert!(here.join("d/.snapshot/hourly/file").exists());
 }
 
+#[test]
+fn an_unreadable_directory_is_not_excluded_by_a_pattern_for_files() {
+    if let Some(why) = skip::missing(&["setpriv"]).or_else(|| (!skip::is_root()).then(|| "needs root".to_owned())) {
+        return skip::skip("an_unreadable_directory_is_not_excluded_by_a_pattern_for_files", &why);
+    }
+    let cluster = Cluster::borrowed();
+    let source = cluster.scratch("source");
+    write(&source.join("open/a.jpg"), "a");
+    write(&source.join("closed/b.jpg"), "b");
+    std::fs::set_permissions(source.join("closed"), Permissions::from_mode(0o000)).unwrap();
+    for (verb, target) in [("upload -r", "/uploaded"), ("sync", "gabion:/synced")] {
+        let line = format!("{verb} --include */ --include *.jpg --exclude *");
+        let outcome = without_privileges(&cluster, &line).arg(&source).arg(target).run();
+        outcome.fails(8, &["closed", "permission denied"]);
+    }
+}
+
+/// Returns the `gabion` command `line` without the capabilities that exempt root from permission bits.
+fn without_privileges(cluster: &Cluster, line: &str) -> Tool {
+    let dropped = "-dac_override,-dac_read_search,-fowner";
+    let tool = cluster.access().tool(Path::new("setpriv"));
+    let tool = tool.args(["--bounding-set", dropped, "--inh-caps", dropped]);
+    tool.arg(cluster.program("gabion")).args(line.split(' '))
+}
+
 /// Go's module cache, for example, has directories of mode 555 and files of mode 444.
 #[test]
 fn read_only_directories_are_updated_without_the_privileges_of_root() {
@@ -369,16 +394,7 @@ fn read_only_directories_are_updated_without_the_privileges_of_root() {
     }
     let cluster = Cluster::borrowed();
     let (source, copy) = (cluster.scratch("source"), cluster.scratch("copy"));
-    // Without these capabilities, permission bits apply to root as they do to any owner.
-    let unprivileged = |line: &str| {
-        let dropped = "-dac_override,-dac_read_search,-fowner";
-        let tool = cluster.access().tool(Path::new("setpriv"));
-        let tool = tool.args(["--bounding-set", dropped, "--inh-caps", dropped]);
-        tool.arg(cluster.program("gabion"))
-            .args(line.split(' '))
-            .arg(&copy)
-            .run()
-    };
+    let unprivileged = |line: &str| without_privileges(&cluster, line).arg(&copy).run();
     let metadata = |root: &Path| -> Vec<_> {
         let names = left_in(root).into_iter().map(|(name, _)| name).chain(["".into()]);
         let found = names.map(|name| (root.join(&name).symlink_metadata().unwrap(), name));

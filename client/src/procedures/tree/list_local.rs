@@ -75,7 +75,12 @@ impl Listing {
                 listing.nodes.remove(&name);
             }
             let bytes = inside.as_os_str().as_encoded_bytes();
-            let is_excluded = !name.is_empty() && what.filter.excludes(bytes, is_directory);
+            // An entry that exists but cannot be read may be a directory, which `--include '*/' --exclude '*'` keeps.
+            let cause = next.as_ref().err().and_then(walkdir::Error::io_error);
+            let may_be_directory = cause.is_some_and(|cause| cause.kind() != std::io::ErrorKind::NotFound);
+            let is_excluded = !name.is_empty()
+                && what.filter.excludes(bytes, is_directory)
+                && (!may_be_directory || what.filter.excludes(bytes, true));
             if is_excluded || !is_exact && inside.ends_with(SNAPSHOT_DIRECTORY) {
                 if is_directory && next.is_ok() {
                     walk.skip_current_dir();

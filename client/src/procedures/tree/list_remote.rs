@@ -90,7 +90,10 @@ impl Listing {
                 };
                 let is_directory = found.as_ref().is_ok_and(|(_, found)| found.entry.is_directory());
                 let inside = directory.inside.join(&local);
-                if what.filter.excludes(inside.as_os_str().as_bytes(), is_directory) {
+                // A target that exists but cannot be read may be a directory.
+                let may_be_directory = found.as_ref().is_err_and(|error| !error.is_not_found());
+                let excludes = |is_directory| what.filter.excludes(inside.as_os_str().as_bytes(), is_directory);
+                if excludes(is_directory) && (!may_be_directory || excludes(true)) {
                     listing.exclude(name, is_directory);
                     continue;
                 }
