@@ -98,7 +98,9 @@ main(async () => {
     assert.ok(!(await browsers.daemon(`/history/lab/${top}/opened`)).text.includes("salaries"));
     const links = async () => [...(await browsers.daemon(`/history/lab/${top}/final`)).text.matchAll(/"(\/download[^"]*)"/g)].map((link) => link[1]);
     const kept = (await links()).filter((link) => link.includes("?"));
-    assert.equal((await browsers.daemon(kept.at(-1))).text, "1\n");
+    const contents = await Promise.all(kept.map(async (link) => (await browsers.daemon(link)).text));
+    // Each rename leaves a version under the old name.
+    assert.deepEqual(contents.sort(), top === "versioned" ? ["1\n", "2\n", "2\n"] : ["1\n"]);
     inMount("mv final plan; chmod 600 plan");
     for (const link of [...kept, `/download/lab/${top}/.snapshot/s/plan`]) assert.equal((await browsers.daemon(link)).status, 403, link);
     assert.ok(!(await browsers.daemon(`/history/lab/${top}/plan`)).text.includes("/download"));
