@@ -140,3 +140,15 @@ fn grants_and_the_default_change_only_with_apply() {
         .args("admin key grant ann /none --read --apply".split(' '));
     missing.run().fails(3, &["/none"]);
 }
+
+#[test]
+fn a_symlink_out_of_the_grants_is_not_excluded_by_a_pattern_for_files() {
+    let cluster = Cluster::plan().masters(1).start();
+    let (ann, _) = two_teams(&cluster);
+    operate(&cluster, "ln -s /teams/b /teams/a/link");
+    let (patterns, copy) = ("--include */ --include secret --exclude *", cluster.scratch("copy"));
+    ann.may_not(
+        &cluster,
+        &format!("download -r -L {patterns} /teams/a {}", copy.display()),
+    );
+}
