@@ -23,7 +23,8 @@ fn s3_and_the_command_line_treat_each_name_as_a_file() {
     s3.request("DELETE", "/bucket/c").ok();
     mount.run(
         "cd s3; [ $(cat bucket/a)$(cat bucket/b) = oldnew ]; ln bucket/a bucket/d; gabion cp -r /s3/bucket /s3/copy
-        [ -p copy/fifo ]; [ $(stat -c %h copy/d) = 1 ]; gabion download -r /s3/bucket $L/down; cmp $L/down/d bucket/a",
+        [ -p copy/fifo ]; [ $(stat -c %h copy/d) = 2 ]; [ copy/d -ef copy/a ]
+        gabion download -r /s3/bucket $L/down; cmp $L/down/d bucket/a",
     );
     cluster.assert_clean();
 }
