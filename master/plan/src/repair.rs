@@ -144,6 +144,8 @@ pub struct Plan {
     pub in_place: Vec<ReplicationKey>,
     /// For some chunks among `drops`, the replicas that must prove intact before the drop is proposed.
     pub rereads: BTreeMap<ChunkId, Vec<ReplicationKey>>,
+    /// The chunks that lose a damaged or leaving replica. They need no `rereads` if one of those replicas has just been copied.
+    pub replaceable: BTreeSet<ChunkId>,
     /// The chunks among `adds` and `in_place` that rely on damaged replicas.
     pub last_resorts: Vec<ChunkId>,
 }
@@ -230,9 +232,12 @@ impl Planner<'_> {
         } else if !view.chunk.is_shard()
             && let Some(server) = self.surplus_replica(view, seen)
         {
-            let is_replaced = !seen.present.contains(&server) || view.moving.is_some_and(|row| row.from == server);
-            if !is_replaced || view.chunk.wanted == 1 {
+            let has_moved = view.moving.is_some_and(|row| row.from == server);
+            if !has_moved || view.chunk.wanted == 1 {
                 self.reread_others(view, seen, server);
+            }
+            if !seen.present.contains(&server) && view.chunk.wanted > 1 {
+                self.plan.replaceable.insert(view.id);
             }
             self.drop(view, server);
         }

@@ -103,6 +103,27 @@ fn the_only_intact_replica_is_never_the_surplus_one() {
     }
 }
 
+/// Three chunkservers leave no place for a new copy, so the drain can finish only because fewer replicas are wanted.
+#[test]
+fn a_drain_without_a_new_copy_keeps_the_only_intact_replica() {
+    let cluster = Cluster::plan().masters(1).master_tables(SURPLUS).start();
+    let bytes = content::bytes(1, 2 * MIB);
+    cluster.gabion().args(["upload", "-", "/f"]).run_with(&bytes).ok();
+    let chunk = cluster.locate("/f").extents[0].chunk;
+    for server in ["c2", "c3"] {
+        let found = damage::files(&cluster.node(server).dir, |file| file.ends_with(chunk.to_string()));
+        damage::flip_bit(&found[0].0, 1000);
+    }
+    let drain = ["admin", "server", "drain", "c1", "--force", "--apply"];
+    cluster.operator().args(drain).run().ok();
+    cluster.gabion().args(["setrep", "2", "/f"]).run().ok();
+    until("c1 has given its replica up", DEADLINE, || {
+        let left = damage::files(&cluster.node("c1").dir, |file| file.ends_with(chunk.to_string()));
+        left.is_empty().then_some(())
+    });
+    assert!(cluster.gabion().args(["cat", "/f"]).run().ok().stdout == bytes);
+}
+
 #[test]
 fn setrep_waits_for_the_new_replicas() {
     let cluster = Cluster::borrowed();

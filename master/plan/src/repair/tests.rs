@@ -236,15 +236,15 @@ fn a_replica_without_a_replacement_waits_until_the_others_are_reread() {
         let plan = planned((1..=4).map(server).collect(), view);
         let keys = plan.rereads.get(&view.id).cloned().unwrap_or_default();
         assert!(keys.iter().all(|key| key.server != plan.drops[0].server));
-        keys.len()
+        (keys.len(), plan.replaceable.contains(&view.id))
     };
     let mut four = view(3, &[(1, Live), (2, Live), (3, Live), (4, Live)]);
-    assert_eq!(reread(&four), 3);
+    assert_eq!(reread(&four), (3, false));
     four.leaving.insert(ServerId(1));
-    assert_eq!(reread(&four), 0, "a drain reads each chunk only once");
+    assert_eq!(reread(&four), (3, true), "a drain usually has a new copy");
     let mut two = view(1, &[(1, Live), (2, Live)]);
     two.leaving.insert(ServerId(1));
-    assert_eq!(reread(&two), 1);
+    assert_eq!(reread(&two), (1, false));
 }
 
 #[test]

@@ -14,10 +14,16 @@ use gabion_state::key::ReplicationKey;
 const CHUNKS_MAX: usize = 512;
 /// How long a chunk is remembered, whether or not its replicas have been re-read by then.
 const REMEMBERED: Duration = Duration::from_secs(300);
+/// How long a new copy counts as verified.
+const COPY_TRUSTED: Duration = Duration::from_secs(60);
 
 /// The chunks whose replicas are being re-read, or have just been.
 #[derive(Debug, Default)]
-pub(crate) struct Rereads(Mutex<BTreeMap<ChunkId, Reread>>);
+pub(crate) struct Rereads {
+    chunks: Mutex<BTreeMap<ChunkId, Reread>>,
+    /// The new copies, and until when each counts as verified.
+    copies: Mutex<BTreeMap<ReplicaId, Duration>>,
+}
 
 #[derive(Debug)]
 struct Reread {
@@ -29,17 +35,22 @@ struct Reread {
 impl Rereads {
     /// Returns the chunks that the next plan must cover.
     pub(crate) fn chunks(&self) -> Vec<ChunkId> {
-        self.0.lock().keys().copied().collect()
+        self.chunks.lock().keys().copied().collect()
     }
 
     /// Removes the drops from `plan` whose other replicas have not all proved intact, and has those replicas re-read.
     pub(crate) fn hold_back(&self, plan: &mut Plan, now: Duration) {
-        let mut chunks = self.0.lock();
+        let (mut chunks, mut copies) = (self.chunks.lock(), self.copies.lock());
+        copies.retain(|_, until| *until > now);
         chunks.retain(|chunk, reread| reread.until > now && plan.rereads.contains_key(chunk));
         plan.drops.retain(|drop| {
             let Some(staying) = plan.rereads.get(&drop.chunk) else {
                 return true;
             };
+            let is_new = |key: &ReplicationKey| copies.contains_key(&(key.chunk, key.number));
+            if plan.replaceable.contains(&drop.chunk) && staying.iter().any(is_new) {
+                return true;
+            }
             if chunks.len() >= CHUNKS_MAX && !chunks.contains_key(&drop.chunk) {
                 return false;
             }
@@ -56,7 +67,7 @@ impl Rereads {
 
     /// Returns the replicas that `server` is to re-read.
     pub(crate) fn on(&self, server: ServerId) -> Vec<ReplicaId> {
-        let chunks = self.0.lock();
+        let chunks = self.chunks.lock();
         let own = chunks
             .values()
             .flat_map(|reread| &reread.unread)
@@ -64,9 +75,14 @@ impl Rereads {
         own.map(|key| (key.chunk, key.number)).collect()
     }
 
+    /// Records that `replica` has just been copied, which has verified it.
+    pub(crate) fn record_copy(&self, replica: ReplicaId, now: Duration) {
+        self.copies.lock().insert(replica, now + COPY_TRUSTED);
+    }
+
     /// Records that a replica has proved intact, and returns whether a drop was waiting only for that.
     pub(crate) fn found_intact(&self, chunk: ChunkId, number: ReplicaNumber) -> bool {
-        self.0.lock().get_mut(&chunk).is_some_and(|reread| {
+        self.chunks.lock().get_mut(&chunk).is_some_and(|reread| {
             reread.intact.push(number);
             reread.unread.retain(|key| key.number != number);
             reread.unread.is_empty()

@@ -50,6 +50,7 @@ pub(in crate::server) async fn log(
                 length,
                 crc,
             } => {
+                repairs.rereads.record_copy((chunk, number), monotonic());
                 made.push(CreatedReplica {
                     chunk,
                     number,
