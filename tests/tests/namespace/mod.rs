@@ -12,3 +12,4 @@ pub(crate) mod snapshots;
 pub(crate) mod symlinks;
 pub(crate) mod trash;
 pub(crate) mod trees;
+pub(crate) mod undone_removals;

@@ -19,6 +19,11 @@ pub(super) const PAUSE_MS: i64 = 60_000;
 /// An entry of the trash, and how the masters find it.
 pub(super) type Removal = (TrashEntry, TrashRef);
 
+fn by_number(entry: TrashEntry) -> Removal {
+    let reference = TrashRef::Ino(entry.id.ino);
+    (entry, reference)
+}
+
 fn was_removed(entry: &TrashEntry) -> bool {
     entry
         .origin
@@ -59,10 +64,15 @@ impl Comparison<'_> {
     pub(super) async fn with_trash_entry(&mut self, what: &TrashRef) -> Result<(), Error> {
         let (entry, reference) = match (self.named.trash_entry(what).await, what) {
             (Err(error), TrashRef::Path(path)) if error.is_not_found() => {
-                self.find_within(path, None).await?.ok_or(error)?
+                let within = self.find_within(path, None).await?;
+                self.newest_removal(path, within).await?.ok_or(error)?
+            }
+            (Ok(entry), TrashRef::Path(path)) => {
+                let found = by_number(entry);
+                self.newest_removal(path, Some(found.clone())).await?.unwrap_or(found)
             }
             (found, TrashRef::Within { .. }) => (found?, what.clone()),
-            (found, _) => found.map(|entry| (entry.clone(), TrashRef::Ino(entry.id.ino)))?,
+            (found, _) => by_number(found?),
         };
         // The entry was removed from a path without symlinks. One that is there now would lead it into another directory.
         self.aim(entry.path.clone()).await?;
@@ -271,11 +281,41 @@ impl Comparison<'_> {
         }
         // An old version that was displaced from its archive has no path to return to.
         entries.retain(|entry| entry.removed_ms >= at_ms && split_version_position(entry.path.as_str()).is_none());
-        Ok(Vec::from_iter(
-            entries
-                .into_iter()
-                .map(|entry| (entry.clone(), TrashRef::Ino(entry.id.ino))),
-        ))
+        Ok(Vec::from_iter(entries.into_iter().map(by_number)))
+    }
+
+    /// Returns the newest among `found` and the entries that have left `path` while its directory had another path.
+    async fn newest_removal(&self, path: &FsPath, found: Option<Removal>) -> Result<Option<Removal>, Error> {
+        if !self.client.is_upgraded() {
+            return Ok(found);
+        }
+        let Some((path, page)) = known(self.named.history_page(path, HistoryPart::Snapshots(None)).await)? else {
+            return Ok(found);
+        };
+        let Some((directory, _)) = path.parent_and_name().filter(|_| !page.former_names.is_empty()) else {
+            return Ok(found);
+        };
+        let directory = known(self.stat(&directory).await)?
+            .flatten()
+            .map(|found| found.entry.ino);
+        let mut removals = Vec::from_iter(found);
+        for former in page
+            .former_names
+            .iter()
+            .filter(|former| former.path.name() == path.name())
+        {
+            for mut entry in self.client.trash_below(&[&former.path]).await? {
+                let is_from_here = entry
+                    .origin
+                    .as_ref()
+                    .is_some_and(|origin| Some(origin.directory) == directory);
+                if is_from_here && entry.path == former.path && !is_directory_record(&entry) {
+                    entry.path.clone_from(&path);
+                    removals.push(by_number(entry));
+                }
+            }
+        }
+        Ok(removals.into_iter().max_by_key(|(entry, _)| entry.id.removed))
     }
 
     /// Returns what was removed from `path`, whether alone or together with a directory above it.

@@ -1,0 +1,33 @@
+//! `gabion trash restore` finds what was lost, even after a rename or if versions keep it.
+
+use gabion_tests::Cluster;
+
+fn gabion(cluster: &Cluster, line: &str) -> String {
+    cluster.operator().args(line.split(' ')).run().ok().text()
+}
+
+fn put(cluster: &Cluster, path: &str, content: &str) {
+    let local = cluster.path().join("content");
+    std::fs::write(&local, content).expect("the directory of the cluster is writable");
+    gabion(cluster, &format!("upload -pf {} {path}", local.display()));
+}
+
+#[test]
+fn a_removal_is_found_under_the_new_name_of_its_directory() {
+    let cluster = Cluster::plan().masters(1).start();
+    put(&cluster, "/site/f", "ancient");
+    gabion(&cluster, "rm -r /site");
+    for path in ["/new/f", "/new/g"] {
+        put(&cluster, path, "recent");
+        gabion(&cluster, &format!("rm {path}"));
+    }
+    gabion(&cluster, "mv /new /site");
+    // This is another file, although it has the former path.
+    put(&cluster, "/new/f", "unrelated");
+    gabion(&cluster, "rm /new/f");
+    for path in ["/site/f", "/site/g"] {
+        gabion(&cluster, &format!("trash restore {path}"));
+        assert_eq!(gabion(&cluster, &format!("cat {path}")), "recent");
+    }
+    cluster.assert_clean();
+}
