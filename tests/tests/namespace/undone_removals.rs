@@ -31,3 +31,21 @@ fn a_removal_is_found_under_the_new_name_of_its_directory() {
     }
     cluster.assert_clean();
 }
+
+#[test]
+fn what_versions_keep_comes_back_too() {
+    let cluster = Cluster::plan().masters(1).start();
+    gabion(&cluster, "mkdir -p /top/v");
+    gabion(&cluster, "versions enable /top/v");
+    put(&cluster, "/top/v/f", "good");
+    for restore in ["trash restore /top/v/f", "trash restore -r /top"] {
+        gabion(&cluster, "rm /top/v/f");
+        gabion(&cluster, restore);
+        assert_eq!(gabion(&cluster, "cat /top/v/f"), "good", "{restore}");
+    }
+    let before = gabion_protocol::text::exact_time(gabion_protocol::process::wall_ms());
+    put(&cluster, "/top/v/f", "bad");
+    gabion(&cluster, &format!("trash restore -r --force /top --at {before}"));
+    assert_eq!(gabion(&cluster, "cat /top/v/f"), "good");
+    cluster.assert_clean();
+}

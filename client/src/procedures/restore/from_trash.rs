@@ -65,7 +65,10 @@ impl Comparison<'_> {
         let (entry, reference) = match (self.named.trash_entry(what).await, what) {
             (Err(error), TrashRef::Path(path)) if error.is_not_found() => {
                 let within = self.find_within(path, None).await?;
-                self.newest_removal(path, within).await?.ok_or(error)?
+                let Some(found) = self.newest_removal(path, within).await? else {
+                    return self.with_removed_version(path, error).await;
+                };
+                found
             }
             (Ok(entry), TrashRef::Path(path)) => {
                 let found = by_number(entry);

@@ -18,6 +18,10 @@ fn is_marker(version: &Metadata) -> bool {
     version.version_info().is_some_and(|info| info.is_marker)
 }
 
+fn is_null(version: &Metadata) -> bool {
+    version.version_info().is_some_and(|info| info.id() == VersionId::Null)
+}
+
 fn is_old(version: &Metadata) -> bool {
     version.version_info().is_some_and(|info| info.is_old)
 }
@@ -31,9 +35,9 @@ fn pick(versions: &[Metadata], at_ms: i64, is_suspended: bool) -> (Option<&Metad
         .iter()
         .take_while(|version| existed_since_ms(version) > at_ms)
         .count();
-    let is_null =
-        |version: &&Metadata| is_suspended && version.version_info().is_some_and(|info| info.id() == VersionId::Null);
-    let null = versions[..later].iter().find(is_null);
+    let null = versions[..later]
+        .iter()
+        .find(|version| is_suspended && is_null(version));
     let candidates = null
         .filter(|null| null.entry.modified_ms <= at_ms)
         .into_iter()
@@ -89,6 +93,26 @@ impl Comparison<'_> {
             ));
         }
         self.add_version(&found, &versions).await
+    }
+
+    /// Chooses the version that the removal of `path` has left. If there is none, it returns the error of the trash.
+    pub(super) async fn with_removed_version(&mut self, path: &FsPath, error: Error) -> Result<(), Error> {
+        let Some(source) = known(self.resolve(path).await)?.filter(|_| self.client.is_upgraded()) else {
+            return Err(error);
+        };
+        self.source.clone_from(&source);
+        if self.versioned_directory().await?.is_none() {
+            return Err(error);
+        }
+        let versions = self.versions_of_source().await?;
+        match versions.as_slice() {
+            // A null marker has displaced the removed file, so the version below it is an older one.
+            [marker, last, ..] if is_marker(marker) && !is_null(marker) && !is_marker(last) => {
+                self.aim(source).await?;
+                self.add_version(last, &versions).await
+            }
+            _ => Err(error),
+        }
     }
 
     async fn add_version(&mut self, version: &Metadata, versions: &[Metadata]) -> Result<(), Error> {
@@ -309,26 +333,42 @@ impl Comparison<'_> {
         which: Removals,
         removals: &mut Vec<Removal>,
     ) -> Result<Vec<(FsPath, Old, i64)>, Error> {
-        let Some((root, _)) = self.versioned_directory().await? else {
-            return Ok(Vec::new());
+        let roots = match self.versioned_directory().await? {
+            Some((root, _)) => vec![root],
+            None => self.versioned_below().await?,
         };
-        let mut removed = Vec::<(i64, Option<u64>, FsPath, Old)>::new();
-        let mut choose = |path: FsPath, versions: &[Metadata]| {
-            if let [marker, last, ..] = versions
-                && is_marker(marker)
-                && !is_marker(last)
-            {
-                let operation = marker
-                    .attribute(MARKER_OPERATION)
-                    .and_then(|bytes| bytes.try_into().ok());
-                let old = stored(&root, &path, last, versions)?;
-                removed.push((existed_since_ms(marker), operation.map(u64::from_be_bytes), path, old));
+        let (mut removed, mut has_replaced) = (Vec::<(i64, Option<u64>, FsPath, Old)>::new(), false);
+        for root in &roots {
+            let mut choose = |path: FsPath, versions: &[Metadata]| {
+                let [newest, previous, ..] = versions else {
+                    return Ok(());
+                };
+                let then = match which {
+                    Removals::Since(at_ms) if self.options.force => pick(versions, at_ms, false).0,
+                    _ => None,
+                };
+                let last = (is_marker(newest) && !is_marker(previous)).then_some(previous);
+                if let Some(version) = then.or(last).filter(|version| is_old(version)) {
+                    let operation = newest
+                        .attribute(MARKER_OPERATION)
+                        .and_then(|bytes| bytes.try_into().ok());
+                    let old = stored(root, &path, version, versions)?;
+                    removed.push((existed_since_ms(newest), operation.map(u64::from_be_bytes), path, old));
+                }
+                has_replaced |= !is_marker(newest) && !is_marker(previous);
+                Ok(())
+            };
+            let mut top = root;
+            if root.holds(&self.source) {
+                top = &self.source;
+                choose(top.clone(), &self.versions_of_source().await?)?;
             }
-            Ok(())
-        };
-        choose(self.source.clone(), &self.versions_of_source().await?)?;
-        if known(self.each_key(&self.source, "", choose).await)?.is_none() {
-            self.warn("versions keep the files that were removed there, and this key may not read those");
+            if known(self.each_key(top, "", choose).await)?.is_none() {
+                self.warn("versions keep the files that were removed there, and this key may not read those");
+            }
+        }
+        if self.options.force && matches!(which, Removals::Last | Removals::All) && has_replaced {
+            self.warn("versions do not record which operation has replaced a file; to undo that too, use --at TIME");
         }
         removed.sort_by_key(|(removed_ms, ..)| std::cmp::Reverse(*removed_ms));
         let operation = |(entry, _): &Removal| entry.origin.as_ref().map(|origin| origin.operation);
@@ -370,6 +410,22 @@ impl Comparison<'_> {
             }
         }
         Ok(None)
+    }
+
+    /// Returns the versioned directories below the source that have old versions.
+    async fn versioned_below(&self) -> Result<Vec<FsPath>, Error> {
+        let mut found = Vec::new();
+        let mut next = self
+            .client
+            .is_upgraded()
+            .then_some(HistoryPart::VersionedDirectories(None));
+        while let Some(part) = next {
+            let answer = known(self.client.history_page(&self.source, part).await)?;
+            let page = answer.map(|(_, page)| page).unwrap_or_default();
+            found.extend(page.versioned_directories);
+            next = page.next;
+        }
+        Ok(found)
     }
 
     /// Returns the versions at the path of the source itself, from the newest on.

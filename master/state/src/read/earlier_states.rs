@@ -17,8 +17,8 @@ use super::past::Sides;
 use super::{Place, ReadError, metadata, trash_listing, versions};
 use crate::access::past;
 use crate::access::paths::{self, Need};
-use crate::history::lookup;
 use crate::history::slot::Slot;
+use crate::history::{lookup, version_index};
 use crate::namespace::entries;
 use crate::namespace::snapshot_search::Trace;
 use crate::namespace::symlinks::{self, FinalSymlink};
@@ -61,6 +61,7 @@ pub fn page(rows: &dyn Rows, path: &FsPath, part: &HistoryPart) -> Result<(FsPat
             after,
             marker,
         } => search.versions(is_below, after, marker)?,
+        HistoryPart::VersionedDirectories(after) => search.versioned_directories(after.as_ref())?,
     };
     let page = HistoryPage { next, ..search.page };
     Ok((path, page))
@@ -382,6 +383,26 @@ impl Search<'_> {
             marker,
         });
         Ok(continued.or(following))
+    }
+
+    fn versioned_directories(&mut self, after: Option<&FsPath>) -> Result<Option<HistoryPart>, RowsError> {
+        let Some(top) = lookup::descend(self.rows, Ino::ROOT, self.path.names(), None)? else {
+            return Ok(None);
+        };
+        let mut found = BTreeSet::new();
+        for (ino, _) in version_index::archives_within(self.rows, top)? {
+            found.extend(lookup::parsed_path_of(self.rows, ino)?);
+        }
+        for path in found {
+            if Some(&path) > after && paths::allows(self.rows, Need::READ, &path) {
+                self.bytes += path.as_str().len();
+                self.page.versioned_directories.push(path.clone());
+                if self.is_full() {
+                    return Ok(Some(HistoryPart::VersionedDirectories(Some(path))));
+                }
+            }
+        }
+        Ok(None)
     }
 
     /// Adds an old version from a listing of `directory`. `marker` describes the delete marker that the listing has just passed.

@@ -59,8 +59,10 @@ fn a_history_keeps_its_bytes() {
             after: None,
             marker: Some(false),
         }),
+        versioned_directories: Vec::new(),
     };
-    assert_eq!(encode(&page), [0, 1, 2, b'/', b'p', 7, 1, 3, 1, 0, 1, 0]);
+    assert_eq!(encode(&page), [0, 1, 2, b'/', b'p', 7, 1, 3, 1, 0, 1, 0, 0]);
+    assert_eq!(encode(&HistoryPart::VersionedDirectories(None)), [4, 0]);
     assert_eq!(
         encode(&(Store::TrashedDirectory(Ino(9)), HistoryEvent::Renamed)),
         [2, 9, 4]

@@ -104,6 +104,8 @@ pub enum HistoryPart {
         /// If that version is a delete marker, whether the file is still absent.
         marker: Option<bool>,
     },
+    /// The versioned directories at or below the path that have old versions, after this one. No other part leads here.
+    VersionedDirectories(Option<FsPath>),
 }
 
 /// A page of a history. It may be empty although more follow.
@@ -115,4 +117,6 @@ pub struct HistoryPage {
     pub former_names: Vec<FormerName>,
     /// Where the next page begins, if there is one.
     pub next: Option<HistoryPart>,
+    /// The answer to [`HistoryPart::VersionedDirectories`].
+    pub versioned_directories: Vec<FsPath>,
 }
