@@ -12,6 +12,7 @@ use gabion_client::{
     QuotaChange, QuotaLimits, TrashRef,
 };
 use gabion_protocol::messages::master::{Allocation, Computed, Edit, EditAction, FileTime, SpecialFile};
+use gabion_protocol::permissions::Account;
 use gabion_tests::cluster::fs_path;
 use gabion_tests::load::connect;
 use gabion_tests::{Cluster, content};
@@ -560,6 +561,30 @@ fn undoing_a_restore_brings_back_the_permissions_that_it_changed() {
         )
         .await;
         assert_eq!(names_and_inodes(&client, "/d/sub").await, (3, 1));
+    };
+    cluster.runtime().block_on(Box::pin(run_all));
+    cluster.assert_clean();
+}
+
+#[test]
+fn a_user_cannot_set_back_the_time_of_a_foreign_directory() {
+    let cluster = Cluster::plan().masters(1).start();
+    let run_all = async {
+        let (client, top) = (operator(&cluster).await, fs_path("/d"));
+        client.create_dir_all(&top).await.unwrap();
+        set_permissions(&client, "/d", "ann", 0o755).await;
+        client.create_snapshot(&top, "s").await.unwrap();
+        let mut touch = ChangeOptions::default();
+        let (modified, accessed) = (FileTime::new(1, 0), FileTime::new(1, 0));
+        touch.attributes.changes = vec![AttributeChange::Times { modified, accessed }];
+        edit(&client, top.clone(), EditAction::Update, touch).await.unwrap();
+        let before = survey(&client, &top).await;
+        for (user, is_unchanged) in [("bob", true), ("ann", false)] {
+            let (names, groups) = (vec![user.to_owned()], Vec::new());
+            let options = Options::default().account(Some(Account { names, groups }));
+            run(&client, &snapshot_of("/d"), &options).await;
+            assert_eq!(survey(&client, &top).await == before, is_unchanged, "{user}");
+        }
     };
     cluster.runtime().block_on(Box::pin(run_all));
     cluster.assert_clean();

@@ -260,6 +260,12 @@ impl<'a> Comparison<'a> {
         self.source == self.target
     }
 
+    /// Returns whether the restore acts for a user who does not own `found`.
+    pub(super) fn is_foreign(&self, found: &Metadata) -> bool {
+        let account = self.options.account.as_ref();
+        account.is_some_and(|account| !account.names.contains(&found.attributes.owner))
+    }
+
     pub(super) fn warn(&self, text: &str) {
         self.control.emit(Event::Warning(&printable(text)));
     }

@@ -352,13 +352,8 @@ impl<'a> Planner<'a> {
         self.restore.inodes.insert(path.clone(), present.entry.ino);
         // A directory that the user has chosen as the target keeps its permissions. So does another user's entry.
         let is_chosen = !of.is_in_place() && is_directory && path.holds(&of.target);
-        let is_foreign = of
-            .options
-            .account
-            .as_ref()
-            .is_some_and(|account| !account.names.contains(&present.attributes.owner));
         let mut wanted = present.clone();
-        if !old.is_parent && !is_chosen && !is_foreign {
+        if !old.is_parent && !is_chosen && !of.is_foreign(present) {
             let restored = self.narrowing.wanted(of.options, path, (pair, old), false)?;
             if matches!(old.origin, Origin::Stored(_) | Origin::Trash(_, Some(_))) {
                 let extended = &mut wanted.attributes.extended;
@@ -462,8 +457,9 @@ impl<'a> Planner<'a> {
             };
             let time = |found: &Metadata| found.posix.map(|posix| posix.modified);
             let has_other_time = directory.is_touched || present.as_ref().map(time) != Some(time(&old.found));
+            let is_own = present.as_ref().is_some_and(|present| !self.of.is_foreign(present));
             let is_due = match old.origin {
-                Origin::Stored(_) => !is_same || !old.is_parent && !directory.keeps_newer && has_other_time,
+                Origin::Stored(_) => !is_same || is_own && !old.is_parent && !directory.keeps_newer && has_other_time,
                 Origin::Opened(_) => true,
                 Origin::Trash(..) => !is_same && !old.is_parent && directory.is_touched,
                 Origin::Version(..) | Origin::Described | Origin::Unknown => false,
