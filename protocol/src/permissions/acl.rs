@@ -111,7 +111,8 @@ impl Acl {
         };
         let keeps = |(class, name): (Class, &str)| common.named.contains_key(&(class, name.to_owned()));
         // Linux ignores an ACL whose mask is empty.
-        let denies_alike = common.mask != Some(0) && self.restricted().chain(other.restricted()).all(keeps);
+        let applies_alike = common.mask != Some(0) || self.mask == other.mask;
+        let denies_alike = applies_alike && self.restricted().chain(other.restricted()).all(keeps);
         (self == other || denies_alike).then_some(common)
     }
 

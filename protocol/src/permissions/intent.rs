@@ -177,6 +177,8 @@ mod tests {
             "u::rw,u:eve:r,g::r,m::r,o::r",
             "u::rw,u:eve:r,g::-,g:art:rw,o::-",
             "u::rw,g::r,g:art:-,o::r",
+            "u::rw,u:eve:rw,g::r,m::-,o::-",
+            "u::rwx,u:eve:-,g::r,m::-,o::r",
         ];
         let in_group = |group: &str| {
             acls.map(|acl| Permissions {
@@ -208,6 +210,13 @@ mod tests {
                 );
             }
         }
+    }
+
+    #[test]
+    fn a_private_file_comes_back_with_its_acl() {
+        let [old, last] = &["rw", "rwx"].map(|own| with_acl(&format!("u::{own},u:eve:rw,g::r,m::-,o::-")));
+        let is_exposed = false;
+        assert_eq!(decide(Intent::Restore { old, last, is_exposed }, NewEntry::File), *old);
     }
 
     #[test]
