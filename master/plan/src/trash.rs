@@ -2,17 +2,18 @@
 //!
 //! | when | it gives up |
 //! |---|---|
-//! | too few chunkservers have room for new chunks | fleeting entries, then recent ones, and last the oldest of any kind |
+//! | too few chunkservers have room for new chunks | fleeting and recent entries, and last the oldest of any kind |
 //! | less than a fifth of the space is free | fleeting entries, as far as they take more space than is free |
 //! | fleeting and recent entries hold more files than the live tree, and over a million | some of those |
 //!
 //! Among fleeting or recent entries, the planner descends from the root into the directory that holds most of them. A team that
-//! churns therefore loses its own past first.
+//! churns therefore loses its own past first. Only within a directory do fleeting entries go before recent ones.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use gabion_protocol::messages::master::TrashId;
+use gabion_protocol::path::FsPath;
 use gabion_state::key::TrashTotal;
 use gabion_state::trash_space::{Holding, Lifetime, Survey};
 
@@ -25,7 +26,7 @@ const FULL_PART: u64 = 64;
 const FULL_BYTES_MAX: u64 = 4 << 30;
 /// The number of short-lived files that the trash may hold however small the live tree is.
 pub const INODES_MIN: u64 = 1_000_000;
-/// Entries of one lifetime are spared if together they would free less than one of so many parts of what is lacking.
+/// Fleeting and recent entries are spared if together they would free less than one of so many parts of what is lacking.
 const HELPFUL_PART: u64 = 16;
 
 /// How much room the cluster has for the trash.
@@ -92,16 +93,15 @@ pub fn plan(survey: &Survey, pressure: Pressure) -> Vec<TrashId> {
     };
     if pressure.lacking > 0 {
         let helpful = pressure.lacking.min(sum(&survey.holdings, BYTES)) / HELPFUL_PART;
-        for holdings in [of(&[Lifetime::Fleeting]), of(&[Lifetime::Recent])] {
-            let held = sum(holdings.iter().copied(), BYTES);
-            if held > helpful {
-                // The lightest directories are spared, because the rest may turn out to be enough.
-                return first(
-                    heaviest_first(holdings, BYTES),
-                    BYTES,
-                    pressure.lacking.min(held - held / 4),
-                );
-            }
+        let young = of(&[Lifetime::Fleeting, Lifetime::Recent]);
+        let held = sum(young.iter().copied(), BYTES);
+        if held > helpful {
+            // The lightest directories are spared, because the rest may turn out to be enough.
+            return first(
+                heaviest_first(young, BYTES),
+                BYTES,
+                pressure.lacking.min(held - held / 4),
+            );
         }
         let oldest = first(&survey.holdings[..survey.oldest], BYTES, pressure.lacking);
         if !oldest.is_empty() {
@@ -147,10 +147,11 @@ fn first<'a>(holdings: impl IntoIterator<Item = &'a Holding>, measure: Measure, 
     chosen
 }
 
-/// Orders `holdings` as a walk of their paths finds them that always takes the heaviest name first. Those of one path keep their order.
+/// Orders `holdings` as a walk of their paths finds them that always takes the heaviest name first. Among neighbours in a directory,
+/// the fleeting ones come first. Otherwise, those of one path keep their order.
 fn heaviest_first(holdings: Vec<&Holding>, measure: Measure) -> Vec<&Holding> {
     // The paths in a group have their first `offset` bytes in common.
-    let (mut ordered, mut groups) = (Vec::new(), vec![(Some(0), holdings)]);
+    let (mut ordered, mut groups) = (Vec::<&Holding>::new(), vec![(Some(0), holdings)]);
     while let Some((offset, group)) = groups.pop() {
         let Some(offset) = offset.filter(|_| group.len() > 1) else {
             ordered.extend(group);
@@ -177,13 +178,16 @@ fn heaviest_first(holdings: Vec<&Holding>, measure: Measure) -> Vec<&Holding> {
                 .map(|(name, group)| (name.map(|name| offset + 1 + name.len()), group)),
         );
     }
+    let directory = |path: &FsPath| path.parent_and_name().map(|(above, _)| above);
+    for neighbours in ordered.chunk_by_mut(|one, other| directory(&one.path) == directory(&other.path)) {
+        neighbours.sort_by_key(|holding| holding.lifetime);
+    }
     ordered
 }
 
 #[cfg(test)]
 mod tests {
     use gabion_protocol::ids::Ino;
-    use gabion_protocol::path::FsPath;
 
     use super::*;
     use Lifetime::{Fleeting, Long, Recent};
@@ -253,7 +257,17 @@ mod tests {
         ]);
         assert_eq!(given_up(&entries, full), [5, 6]);
         entries.push(("/b/temporary", Fleeting, 50));
-        assert_eq!(given_up(&entries, full), [8]);
+        assert_eq!(given_up(&entries, full), [8, 5]);
+    }
+
+    #[test]
+    fn a_full_cluster_spares_the_replaced_file_of_a_bystander() {
+        let entries = [
+            ("/ann/thesis", Fleeting, 3),
+            ("/job/step-1", Recent, 8),
+            ("/job/step-2", Recent, 8),
+        ];
+        assert_eq!(given_up(&entries, Pressure { lacking: 16, ..AMPLE }), [1, 2]);
     }
 
     #[test]
