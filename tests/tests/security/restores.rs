@@ -1,6 +1,8 @@
 //! A team can restore its directory from the snapshots and versions of a parent, once an operator allows it.
 
 use gabion_tests::Cluster;
+use gabion_tests::cluster::fs_path;
+use gabion_tests::load::connect;
 
 use super::{operate, two_teams};
 
@@ -38,4 +40,30 @@ fn a_team_restores_its_directory_once_it_has_the_history() {
     operate(&cluster, "admin key withdraw ann /teams/a --history --apply");
     ann.may_not(&cluster, "cat /teams/.snapshot/s/a/d/f");
     ann.may(&cluster, "ls /teams/a");
+}
+
+#[test]
+fn a_file_that_has_left_the_grants_comes_back_private() {
+    let cluster = Cluster::plan().masters(1).start();
+    let (ann, _) = two_teams(&cluster);
+    for name in ["moved", "removed"] {
+        ann.may(&cluster, &format!("upload - /teams/a/{name}"));
+    }
+    for line in [
+        "chmod -R 755 /teams",
+        "snapshot create /teams/a@s",
+        "mv /teams/a/moved /teams/b/moved",
+        "rm /teams/a/removed",
+    ] {
+        operate(&cluster, line);
+    }
+    ann.may(&cluster, "snapshot restore /teams/a@s");
+    let mut access = cluster.access();
+    access.key_file = cluster.path().join("operator.key");
+    cluster.runtime().block_on(Box::pin(async {
+        let client = connect(&access).await;
+        for (path, mode) in [("/teams/a/moved", 0o700), ("/teams/a/removed", 0o755)] {
+            assert_eq!(client.stat(&fs_path(path)).await.unwrap().mode, mode, "{path}");
+        }
+    }));
 }

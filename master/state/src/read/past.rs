@@ -24,6 +24,8 @@ use crate::store::rows::{Rows, RowsError};
 
 /// The most delete markers that are passed in the search for the last file at a path.
 const MARKERS_MAX: usize = 16;
+/// The mode that stands for directories outside the key's grants. It differs from that of [`unknown`] ones, which restores disregard.
+const OUTSIDE_MODE: u32 = 0o500;
 
 /// Directories that are not open to everybody.
 type Closed = Vec<(Ino, Guard)>;
@@ -191,12 +193,13 @@ impl Sides {
             self.now.extend(unknown(&self.own.owner));
             return Ok(None);
         };
-        let mut above = (ino == Ino::ROOT).then(Vec::new);
+        let (mut above, mut is_outside) = ((ino == Ino::ROOT).then(Vec::new), false);
         if let Some(place) = place.clone().filter(|_| ino != Ino::ROOT)
             && let Some((directories, path)) = directories_above(rows, place)?
         {
-            above = Some(directories);
-            if inode.is_none() || lookup::path_of(rows, ino)?.as_ref() != Some(&path) {
+            is_outside = paths::reach(rows, &path) != Reach::Inside;
+            above = (!is_outside).then_some(directories);
+            if !is_outside && (inode.is_none() || lookup::path_of(rows, ino)?.as_ref() != Some(&path)) {
                 self.add_namesakes(rows, &path, is_directory)?;
             }
         }
@@ -205,7 +208,11 @@ impl Sides {
         }
         // A key learns nothing about a place that it cannot see.
         if above.is_none() && rows.rights().is_some() {
-            self.now.extend(unknown(&self.own.owner));
+            let mut guard = Guard::only(&self.own.owner);
+            if is_outside {
+                guard.mode = OUTSIDE_MODE;
+            }
+            self.now.push((Parent::NOWHERE, guard));
         } else {
             self.now.extend(above.unwrap_or_else(|| unknown(&guard.owner)));
             self.entries.push(guard);
@@ -334,7 +341,7 @@ fn successors(rows: &dyn Rows, place: &Place, last_place: Option<(Ino, String)>)
 }
 
 /// Returns the closed directories above a name. Removed ones count with their last permissions and places. Also returns the path of
-/// the name. Returns `None` if one of them is unknown, or if the name is outside the key's grants.
+/// the name. Returns `None` if one of them is unknown.
 fn directories_above(
     rows: &dyn Rows,
     (mut directory, name): (Ino, String),
@@ -367,7 +374,7 @@ fn directories_above(
         }
         path.extend(["/", &below]);
     }
-    Ok((paths::reach(rows, &path) == Reach::Inside).then_some((found, path)))
+    Ok(Some((found, path)))
 }
 
 /// Returns the closed directories above an old version whose own directory is gone. Its directories in the archive have the last
