@@ -1,6 +1,12 @@
 //! `gabion trash restore` finds what was lost, even after a rename or if versions keep it.
 
+use gabion_client::ErrorCode;
+use gabion_client::procedures::Control;
+use gabion_client::procedures::restore::{self, Options, Source};
+use gabion_protocol::permissions::Account;
 use gabion_tests::Cluster;
+use gabion_tests::cluster::fs_path;
+use gabion_tests::load::connect;
 
 fn gabion(cluster: &Cluster, line: &str) -> String {
     cluster.operator().args(line.split(' ')).run().ok().text()
@@ -47,5 +53,41 @@ fn what_versions_keep_comes_back_too() {
     put(&cluster, "/top/v/f", "bad");
     gabion(&cluster, &format!("trash restore -r --force /top --at {before}"));
     assert_eq!(gabion(&cluster, "cat /top/v/f"), "good");
+    cluster.assert_clean();
+}
+
+#[test]
+fn a_user_cannot_change_the_mode_of_a_foreign_file() {
+    let cluster = Cluster::plan().masters(1).start();
+    for (path, mode) in [("/d/open", "644"), ("/d/closed", "604")] {
+        put(&cluster, path, "old");
+        gabion(&cluster, &format!("chown ann {path}"));
+        gabion(&cluster, &format!("chmod {mode} {path}"));
+    }
+    gabion(&cluster, "chmod 755 /d");
+    gabion(&cluster, "snapshot create /d@s");
+    let mut access = cluster.access();
+    access.key_file = cluster.path().join("operator.key");
+    for (path, content) in [("/d/open", "old"), ("/d/closed", "newer")] {
+        put(&cluster, path, "newer");
+        gabion(&cluster, &format!("chown ann {path}"));
+        gabion(&cluster, &format!("chmod 666 {path}"));
+        let mode = cluster.runtime().block_on(Box::pin(async {
+            let (client, control) = (connect(&access).await, Control::new());
+            let (names, groups) = (vec!["bob".to_owned()], Vec::new());
+            let options = Options::default().account(Some(Account { names, groups }));
+            let source = Source::Snapshot {
+                path: fs_path(path),
+                name: "s".to_owned(),
+            };
+            match restore::plan(&client, &source, &options, &control).await {
+                Ok(plan) => assert!(plan.apply(&control).await.unwrap().outcome.is_complete()),
+                Err(error) => assert_eq!(error.code(), ErrorCode::WrongRole),
+            }
+            client.stat(&fs_path(path)).await.unwrap().mode
+        }));
+        assert_eq!(mode, 0o666, "{path}");
+        assert_eq!(gabion(&cluster, &format!("cat {path}")), content);
+    }
     cluster.assert_clean();
 }

@@ -6,6 +6,7 @@ use gabion_protocol::messages::master::MetadataRead;
 use gabion_protocol::permissions::{Account, Permissions, READ, SEARCH, WRITE};
 
 use super::comparison::{Comparison, Origin, above, all, known, links};
+use super::narrowing::imposed;
 use super::{Act, Step};
 use crate::{Error, ErrorCode, FsPath, Ino, Metadata, Right, SnapshotInfo};
 
@@ -254,7 +255,9 @@ fn check_account(of: &Comparison<'_>, steps: &[Step], account: &Account) -> Resu
         let is_allowed = match of.pairs[&step.path].present.as_ref().filter(|_| step.act != Act::Move) {
             Some(present) if present.entry.is_directory() && present.entry.children > 0 => false,
             Some(present) if present.entry.is_file() && step.entry().is_some_and(|entry| entry.is_file()) => {
+                let sides = step.wanted.as_deref().zip(imposed(of.options, present));
                 Permissions::of(present).allows(account, READ | WRITE)
+                    && sides.is_none_or(|(wanted, kept)| Permissions::of(wanted) == kept)
             }
             Some(present) => parent.allows_removing(account, &Permissions::of(present)),
             None => step.act != Act::Move && parent.allows(account, WRITE | SEARCH),

@@ -105,6 +105,12 @@ impl<'a> Narrowing<'a> {
         {
             both.set_mode(both.mode() & !(SETUID | SETGID));
         }
+        // Only the readers matter for the old content. If those differ, the check refuses the restore.
+        if kind == NewEntry::File
+            && let Some(kept) = pair.present.as_ref().and_then(|present| imposed(options, present))
+        {
+            both.set_mode((both.mode() & 0o444) | (kept.mode() & !0o444));
+        }
         if both != then {
             // An entry that had no owner loses nothing by keeping its present one.
             let is_ownerless = then.owner.is_empty() && then.group.is_empty();
@@ -137,6 +143,14 @@ impl<'a> Narrowing<'a> {
             ));
         }
     }
+}
+
+/// Returns the permissions that the file `present` must keep, if the restore acts for somebody other than its owner.
+pub(super) fn imposed(options: &Options, present: &Metadata) -> Option<Permissions> {
+    let (account, mut kept) = (options.account.as_ref()?, Permissions::of(present));
+    kept.set_mode(kept.mode() & !(SETUID | SETGID));
+    let is_foreign = !kept.owner.is_empty() && !account.names.contains(&kept.owner);
+    (is_foreign && present.entry.is_file()).then_some(kept)
 }
 
 pub(super) fn set_permissions(found: &mut Metadata, permissions: &Permissions) {
