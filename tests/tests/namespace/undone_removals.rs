@@ -39,6 +39,23 @@ fn a_removal_is_found_under_the_new_name_of_its_directory() {
 }
 
 #[test]
+fn a_recursive_restore_follows_renamed_directories() {
+    let cluster = Cluster::plan().masters(1).start();
+    for top in ["/live", "/gone"] {
+        put(&cluster, &format!("{top}/sub/f"), "text");
+        gabion(&cluster, &format!("rm {top}/sub/f"));
+        gabion(&cluster, &format!("mv {top}/sub {top}/other"));
+    }
+    gabion(&cluster, "rm -r /gone/other");
+    for (top, source) in [("/live", "/live"), ("/gone", "/gone/other")] {
+        gabion(&cluster, &format!("trash restore -r --all {source}"));
+        assert_eq!(gabion(&cluster, &format!("cat {top}/other/f")), "text");
+        assert!(!gabion(&cluster, &format!("ls -1 {top}")).contains("sub"), "{top}");
+    }
+    cluster.assert_clean();
+}
+
+#[test]
 fn what_versions_keep_comes_back_too() {
     let cluster = Cluster::plan().masters(1).start();
     gabion(&cluster, "mkdir -p /top/v");

@@ -150,6 +150,7 @@ impl Comparison<'_> {
         }
         let versions = self.removed_versions(which, &mut removals).await?;
         let records = Vec::from_iter(removals.extract_if(.., |(entry, _)| is_directory_record(entry)));
+        self.follow_renames(&mut removals).await?;
         // Each path gets its newest removal, or its first one since the time.
         if at_ms.is_some() || which == Removals::Last && self.options.force {
             removals.reverse();
@@ -204,6 +205,30 @@ impl Comparison<'_> {
         self.open_trees().await
     }
 
+    /// Moves `removals`, which are sorted from the newest on, along with those of their directories that were renamed within the source.
+    async fn follow_renames(&self, removals: &mut [Removal]) -> Result<(), Error> {
+        let mut places = BTreeMap::<Ino, FsPath>::new();
+        for (entry, reference) in removals {
+            let directory = entry.origin.as_ref().map(|origin| origin.directory);
+            let (Some(directory), Some((parent, name)), TrashRef::Ino(_)) =
+                (directory, entry.path.parent_and_name(), reference)
+            else {
+                continue;
+            };
+            let mut place = places.remove(&directory);
+            if place.is_none() && self.source.holds(&parent) && self.stat(&parent).await?.is_none() {
+                place = self.find_directory(directory).await?.map(|(path, _)| path);
+            }
+            let place = place.filter(|place| self.source.holds(place)).unwrap_or(parent);
+            entry.path = place.join(name)?;
+            places.insert(directory, place);
+            if entry.entry.is_directory() {
+                places.insert(entry.id.ino, entry.path.clone());
+            }
+        }
+        Ok(())
+    }
+
     /// Adds what undoes the changes and renames of directories that `records` describe, which are sorted from the newest on. A
     /// directory that has been removed since is left as it is.
     async fn add_records(
@@ -249,10 +274,9 @@ impl Comparison<'_> {
             way.push(found.entry.name);
             next = found.parent;
         }
-        let path = way
-            .iter()
-            .rev()
-            .try_fold(FsPath::root(), |path, name| path.join(name))?;
+        let Ok(path) = way.iter().rev().try_fold(FsPath::root(), |path, name| path.join(name)) else {
+            return Ok(None);
+        };
         let found = known(self.stat(&path).await)?.flatten();
         Ok(found.filter(|found| found.entry.ino == ino).map(|found| (path, found)))
     }
@@ -261,13 +285,13 @@ impl Comparison<'_> {
     pub(super) async fn removals_since(&self, at_ms: i64) -> Result<Vec<Removal>, Error> {
         let mut entries = self.client.trash_below(&[&self.source]).await?;
         if self.client.is_upgraded() {
-            // The directory may have had other paths when it lost some of them.
-            let history = known(
-                self.client
-                    .history_page(&self.source, HistoryPart::Snapshots(None))
-                    .await,
-            )?;
-            for former in history.map(|(_, page)| page.former_names).unwrap_or_default() {
+            // The directory may have had other paths when it lost some of them. If it is gone, the trash knows those.
+            let mut former_names = Vec::new();
+            for part in [HistoryPart::Snapshots(None), HistoryPart::Trash(None)] {
+                let history = known(self.client.history_page(&self.source, part).await)?;
+                former_names.extend(history.into_iter().flat_map(|(_, page)| page.former_names));
+            }
+            for former in former_names {
                 for mut entry in self.client.trash_below(&[&former.path]).await? {
                     let is_earlier = entry
                         .origin
