@@ -68,6 +68,9 @@ fn a_tree_comes_back_as_it_was() {
         // A replaced file changes places with the present one.
         r#"echo old > p; echo new | gabion upload -f - /p; quiet trash restore /p; [ $(cat p) = old ]
         quiet trash restore /p; [ $(cat p) = new ]"#,
+        // A file that was truncated and then renamed
+        r#"echo old > first; echo new > first; mv first second; quiet trash restore /second
+        [ $(cat second) = old ]; [ ! -e first ]"#,
         // A replacement without an owner, and a private file without one
         r#"echo old > k; chown 54321 k; echo new | gabion upload - /l; gabion mv -f /l /k
         fails 'to none' gabion trash restore /k; gabion trash restore --keep-owner /k

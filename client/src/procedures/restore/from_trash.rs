@@ -311,7 +311,8 @@ impl Comparison<'_> {
         Ok(Vec::from_iter(entries.into_iter().map(by_number)))
     }
 
-    /// Returns the newest among `found` and the entries that have left `path` while its directory had another path.
+    /// Returns the newest among `found` and the entries that have left `path` while its directory had another path, or that the present
+    /// file has lost under another name.
     async fn newest_removal(&self, path: &FsPath, found: Option<Removal>) -> Result<Option<Removal>, Error> {
         if !self.client.is_upgraded() {
             return Ok(found);
@@ -326,16 +327,14 @@ impl Comparison<'_> {
             .flatten()
             .map(|found| found.entry.ino);
         let mut removals = Vec::from_iter(found);
-        for former in page
-            .former_names
-            .iter()
-            .filter(|former| former.path.name() == path.name())
-        {
+        let file = known(self.stat(&path).await)?.flatten().map(|found| found.entry.ino);
+        for former in &page.former_names {
             for mut entry in self.client.trash_below(&[&former.path]).await? {
-                let is_from_here = entry
-                    .origin
-                    .as_ref()
-                    .is_some_and(|origin| Some(origin.directory) == directory);
+                let is_from_here = entry.origin.as_ref().is_some_and(|origin| {
+                    let is_content = matches!(origin.cause, TrashCause::Truncated | TrashCause::Overwritten)
+                        && origin.original.is_some_and(|original| Some(original.ino) == file);
+                    is_content || Some(origin.directory) == directory && former.path.name() == path.name()
+                });
                 if is_from_here && entry.path == former.path && !is_directory_record(&entry) {
                     entry.path.clone_from(&path);
                     removals.push(by_number(entry));
