@@ -100,7 +100,21 @@ fn a_rolling_upgrade_goes_unnoticed() {
     clients::remove_mirror(&cluster);
     let remove = cluster.gabion().args(["rm", "-r", "-f", "--now", "/load"]);
     remove.args(clients::DIRECTORIES).run().ok();
-    assert_same(&kept, &catalogue::all(&cluster));
+    let mut found = catalogue::all(&cluster);
+    let is_from_load = |entry: &mut Value| {
+        let path = std::path::Path::new(entry["path"].as_str().unwrap());
+        path.starts_with("/load") || clients::DIRECTORIES.iter().any(|directory| path.starts_with(directory))
+    };
+    let replaced = found["trash"]
+        .as_array_mut()
+        .unwrap()
+        .extract_if(.., is_from_load)
+        .count();
+    assert!(
+        replaced > 0,
+        "the trash must keep what the old clients replace after the upgrade"
+    );
+    assert_same(&kept, &found);
     sample::resume(&cluster);
     level2::use_objects(&cluster);
     if has_mount {
