@@ -2,10 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
-use gabion_client::procedures::Control;
 use gabion_client::procedures::restore::{self, Options, Source};
+use gabion_client::procedures::{Control, Event};
 use gabion_client::versions::{DefaultRetention, Governance, RetentionMode, RetentionPeriod, VersionChange, VersionId};
-use gabion_client::{AttributeFilter, ChangeOptions, Client, Ino, KeyQuery, Precondition};
+use gabion_client::{AttributeFilter, ChangeOptions, Client, ErrorCode, Ino, KeyQuery, Precondition};
 use gabion_tests::Cluster;
 use gabion_tests::cluster::fs_path;
 use gabion_tests::load::connect;
@@ -36,6 +36,15 @@ async fn history(client: &Client) -> Vec<(String, VersionId, String)> {
 
 #[test]
 fn old_versions_come_back_with_their_ids_and_locks() {
+    restore_locked_directory(false);
+}
+
+#[test]
+fn a_second_run_brings_back_the_default_retention() {
+    restore_locked_directory(true);
+}
+
+fn restore_locked_directory(is_interrupted: bool) {
     let cluster = Cluster::plan().masters(1).start();
     let run_all = async {
         let mut access = cluster.access();
@@ -73,15 +82,33 @@ fn old_versions_come_back_with_their_ids_and_locks() {
                 .unwrap();
         }
         client.move_all_to_trash(&top).await.unwrap();
-        // The second run finds nothing to do.
         let (path, name, control) = (fs_path("/d"), "s".to_owned(), Control::new());
         let source = Source::Snapshot { path, name };
+        if is_interrupted {
+            let stopped = Control::new();
+            let cancelling = stopped.clone();
+            let stopping = stopped.on_event(move |event| {
+                if matches!(event, Event::FileAdvanced { .. }) {
+                    cancelling.cancel();
+                }
+            });
+            let plan = restore::plan(&client, &source, &Options::default(), &control)
+                .await
+                .unwrap();
+            assert_eq!(plan.apply(&stopping).await.unwrap_err().code(), ErrorCode::Interrupted);
+            assert!(client.stat(&top).await.unwrap().is_directory());
+        }
+        // The last run finds nothing to do.
         for _ in 0..2 {
             let plan = restore::plan(&client, &source, &Options::default(), &control)
                 .await
                 .unwrap();
             plan.apply(&control).await.unwrap().outcome.into_result().unwrap();
             assert_eq!(history(&client).await, before);
+            let found = names.stat(&top, AttributeFilter::All.and_versions()).await.unwrap();
+            let retention = found.versioning().unwrap().default_retention;
+            assert_eq!(retention, Some(DefaultRetention { mode, period }));
+            assert_eq!(found.attribute("restore.unfinished"), None);
         }
     };
     cluster.runtime().block_on(Box::pin(run_all));

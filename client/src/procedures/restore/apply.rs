@@ -4,7 +4,7 @@ use futures_util::{StreamExt as _, stream};
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::messages::master::{EditAction, Op};
 
-use super::comparison::{AT_ONCE, Origin, links};
+use super::comparison::{AT_ONCE, Origin, UNFINISHED, is_unfinished, links};
 use super::steps::Link;
 use super::{Act, Report, Restore, Step};
 use crate::base::error::Context as _;
@@ -47,6 +47,15 @@ fn unchanged(present: Option<&Metadata>) -> ChangeOptions {
         // The steps for its other names change the revision of a linked file.
         Some(found) if links(found) > 1 => Precondition::Version(found.version()).into(),
         Some(found) => ChangeOptions::from(Precondition::Inode(found.entry.ino)).if_unchanged(found),
+    }
+}
+
+/// Returns the setting that a versioned `directory` gets only after its files, because those get their own versions and locks back.
+fn last_setting(directory: &Metadata) -> Option<VersionChange> {
+    let settings = directory.versioning()?;
+    match settings.default_retention {
+        Some(retention) => Some(VersionChange::ObjectLock(Some(retention))),
+        None => settings.is_suspended.then_some(VersionChange::Suspend),
     }
 }
 
@@ -304,10 +313,13 @@ impl Restore {
                             .then(|| AttributeChange::SettingsOf(stored.clone())),
                     );
                 }
-                // The default retention waits, because the files get their own locks back.
                 if let Some(settings) = wanted.versioning() {
                     changes.push(VersionChange::Enable.into());
                     changes.extend(settings.has_object_lock.then(|| VersionChange::ObjectLock(None).into()));
+                }
+                if matches!(origin, Origin::Stored(_)) && last_setting(wanted).is_some() {
+                    let (name, value) = (UNFINISHED.to_owned(), Vec::new());
+                    changes.push(AttributeChange::Set { name, value });
                 }
                 EditAction::Mkdir {
                     parents: false,
@@ -344,13 +356,18 @@ impl Restore {
             _ => {}
         }
         let now = client.at(Ino::ROOT).no_symlinks().update(path, options).await?;
-        if let (true, Some(old), Some(_)) = (is_new, old.versioning(), now.versioning()) {
-            let lock = old
-                .has_object_lock
-                .then_some(VersionChange::ObjectLock(old.default_retention));
-            if let Some(change) = lock.or_else(|| old.is_suspended.then_some(VersionChange::Suspend)) {
-                client.at(Ino::ROOT).update(path, change.into()).await?;
+        let is_due = is_new || self.is_in_place && step.present.as_deref().is_some_and(is_unfinished);
+        if let (true, Some(change), Some(now)) = (is_due, last_setting(old), now.versioning()) {
+            // Somebody may have chosen another retention since an interruption.
+            let mut last = match now.default_retention {
+                Some(_) => ChangeOptions::default(),
+                None => ChangeOptions::from(change),
+            };
+            if matches!(step.origin, Origin::Stored(_)) {
+                let name = UNFINISHED.to_owned();
+                last.attributes.changes.push(AttributeChange::Remove { name });
             }
+            client.at(Ino::ROOT).update(path, last).await?;
         }
         if let Some(quota) = old
             .settings

@@ -24,8 +24,12 @@ use crate::{
 /// The number of entries that are processed concurrently.
 pub(super) const AT_ONCE: usize = 64;
 
-/// The prefixes of the attributes with which a gateway or the CSI driver governs an existing entry. A restore leaves them as they are.
-const SETTINGS: [&str; 6] = [
+/// Marks a versioned directory that a restore has created, until it has all its settings **[format]**.
+pub(super) const UNFINISHED: &str = "restore.unfinished";
+
+/// The prefixes of the attributes with which Gabion's programs govern an existing entry. A restore leaves them as they are.
+const SETTINGS: [&str; 7] = [
+    UNFINISHED,
     BUCKET_PREFIX,
     CREATED,
     OBJECT_ACL,
@@ -36,6 +40,10 @@ const SETTINGS: [&str; 6] = [
 
 pub(super) fn is_setting(name: &str) -> bool {
     SETTINGS.iter().any(|prefix| name.starts_with(prefix))
+}
+
+pub(super) fn is_unfinished(directory: &Metadata) -> bool {
+    directory.attribute(UNFINISHED).is_some()
 }
 
 /// Where an entry of the earlier state is.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use gabion_protocol::permissions::{Guard, Permissions};
 
 use super::Restore;
-use super::comparison::{Comparison, Old, Origin, Pair, Replaces, above, is_setting, links};
+use super::comparison::{Comparison, Old, Origin, Pair, Replaces, above, is_setting, is_unfinished, links};
 use super::narrowing::{Narrowing, set_permissions};
 use crate::{ChangeOptions, Entry, Error, ErrorCode, FsPath, Ino, Metadata};
 
@@ -459,6 +459,7 @@ impl<'a> Planner<'a> {
             let has_other_time = directory.is_touched || present.as_ref().map(time) != Some(time(&old.found));
             let is_own = present.as_ref().is_some_and(|present| !self.of.is_foreign(present));
             let is_due = match old.origin {
+                Origin::Stored(_) if present.as_ref().is_some_and(is_unfinished) => true,
                 Origin::Stored(_) => !is_same || is_own && !old.is_parent && !directory.keeps_newer && has_other_time,
                 Origin::Opened(_) => true,
                 Origin::Trash(..) => !is_same && !old.is_parent && directory.is_touched,
