@@ -102,6 +102,19 @@ fn setuid_passes_neither_to_another_owner_nor_to_other_content() {
 }
 
 #[test]
+fn chown_clears_setuid_before_the_upgrade_is_finished() {
+    let cluster = Cluster::plan().masters(1).previous_level().start();
+    shell(
+        &cluster,
+        "echo x > f; gabion mkdir /d; gabion chmod 2755 /d
+        for name in given direct d/below; do gabion upload f /$name; gabion chmod 6755 /$name; done
+        gabion chown ann /given; gabion chown -h ann /direct; gabion chown -R ann /d",
+    );
+    assert_modes(&cluster, 0o755, "/given /direct /d/below");
+    assert_modes(&cluster, 0o2755, "/d");
+}
+
+#[test]
 fn an_acl_that_is_not_copied_still_keeps_users_out() {
     let cluster = Cluster::borrowed();
     shell(&cluster, "mkdir -p tree/hr; echo old > kept");

@@ -3,6 +3,7 @@
 use gabion_client::terminal::{Failure, Tally};
 use gabion_client::{AttributeChange, ChangeOptions, Client, CreateOptions, Error, Ino};
 use gabion_protocol::messages::master::Entry;
+use gabion_protocol::permissions::{SETGID, SETUID};
 use gabion_protocol::process::wall_ms;
 use gabion_protocol::{ErrorCode, FsPath};
 
@@ -23,18 +24,23 @@ enum Change {
 impl Change {
     /// Changes `path`. If a walk has found that it `is_link`, the symlink's own owner is changed.
     async fn make(&self, client: &Client, path: &FsPath, is_link: bool) -> Result<Entry, Error> {
-        match self.clone() {
-            Self::Mode(mode) => client.set_attributes(path, Some(mode), None).await,
+        let entry = match self.clone() {
+            Self::Mode(mode) => return client.set_attributes(path, Some(mode), None).await,
             Self::Owner(Ownership { owner, group }) if !is_link => {
                 let change = AttributeChange::Owner { owner, group };
-                client.change_attributes(path, change).await
+                client.change_attributes(path, change).await?
             }
             Self::Owner(Ownership { owner, group }) | Self::OwnerOfLink(Ownership { owner, group }) => {
                 let mut options = ChangeOptions::default();
                 options.attributes.changes.push(AttributeChange::Owner { owner, group });
-                Ok(client.at(Ino::ROOT).update(path, options).await?.entry)
+                client.at(Ino::ROOT).update(path, options).await?.entry
             }
+        };
+        // Until the upgrade is finished, the masters pass these bits to the new owner. Opening the file clears them.
+        if !client.is_upgraded() && entry.is_file() && entry.mode & (SETUID | SETGID) != 0 {
+            client.open_file(path).await?;
         }
+        Ok(entry)
     }
 }
 
