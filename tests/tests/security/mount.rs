@@ -1,7 +1,8 @@
 //! A mount with a confined or revoked key reports denials at once, and loses no write.
 
-use gabion_tests::mount::{Mount, is_possible, kernel_is_at_least};
+use gabion_tests::mount::{Mount, has_kernel, is_possible, kernel_is_at_least};
 use gabion_tests::{Cluster, DEADLINE, until};
+use rustix::process::Signal;
 
 use super::{User, operate, trail, two_teams};
 
@@ -124,6 +125,43 @@ fn a_withdrawn_directory_does_not_look_removed() {
         mount.run(&format!("ls ./{teams}a; [[ {directory} != / ]] || ls"));
     }
     assert_eq!(mount(&cluster, &ann, &[]).run("ls teams").trim(), "a");
+}
+
+#[test]
+fn a_resumed_mount_remembers_a_withdrawn_directory() {
+    if !is_possible(&[]) || !has_kernel((6, 9)) {
+        return;
+    }
+    let cluster = Cluster::plan().masters(1).start();
+    let (ann, _) = two_teams(&cluster);
+    for (name, is_late) in [("early", false), ("late", true)] {
+        let (socket, log) = (cluster.path().join(name), cluster.path().join(format!("{name}.log")));
+        let keep = cluster.gabion().args(["mount", "--foreground", "--wait=10m", "--log"]);
+        let _keeper = keep.arg(&log).arg(format!("--keep={}", socket.display())).start();
+        let keeper = format!("--keeper={}", socket.display());
+        let arguments = ["--key-file", ann.0.key_file.to_str().unwrap(), keeper.as_str()];
+        let early_mount = is_late.then(|| Mount::start(&cluster, &arguments));
+        operate(&cluster, "admin key grant ann /teams/b --read --apply");
+        let mut mount = early_mount.unwrap_or_else(|| Mount::start(&cluster, &arguments));
+        until("the keeper has the mount", DEADLINE, || {
+            std::fs::read_to_string(&log).ok()?.find("keeping a mount")
+        });
+        until("the mount shows the directory", DEADLINE, || {
+            (mount.shell("ls teams/b").run().code() == 0).then_some(())
+        });
+        operate(&cluster, "admin key withdraw ann /teams/b --apply");
+        until("the mount has noticed the withdrawal", DEADLINE, || {
+            (mount.shell("ls teams").run().code() != 0).then_some(())
+        });
+        for crashes in [is_late, !is_late] {
+            if crashes {
+                mount.signal(Signal::KILL);
+            }
+            let successor = mount.command(cluster.gabion(), &arguments).start();
+            mount.replace_process(successor).unwrap().wait();
+            mount.run("ls . teams/a; fails 'Permission denied' ls teams");
+        }
+    }
 }
 
 #[test]

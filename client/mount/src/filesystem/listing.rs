@@ -218,10 +218,14 @@ impl Filesystem {
             Some(_) | None => true,
         };
         let mut granted = self.context.granted.lock();
+        let count_before = granted.len();
         granted.extend(rights.grants.iter().map(|grant| grant.path.clone()));
+        if granted.len() > count_before {
+            self.context.journal.record(|| Record::grants(&granted));
+        }
         let mut lost = granted.iter().filter(|path| is_bare && reach(path) != Reach::Inside);
         lost.find(|lost| is_missed(lost)).map_or(Ok(()), |lost| {
-            tracing::warn!(%lost, "a listing ends with EACCES, because the key has lost a grant; mount again to accept that");
+            tracing::warn!(%lost, "a listing ends with EACCES, because the key has lost a grant; unmount and mount again to accept that");
             Err(Errno::EACCES)
         })
     }
