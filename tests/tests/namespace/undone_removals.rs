@@ -1,8 +1,8 @@
 //! `gabion trash restore` finds what was lost, even after a rename or if versions keep it.
 
-use gabion_client::ErrorCode;
-use gabion_client::procedures::Control;
-use gabion_client::procedures::restore::{self, Options, Source};
+use gabion_client::procedures::restore::{self, Options, Removals, Source};
+use gabion_client::procedures::{Control, Event};
+use gabion_client::{ErrorCode, Precondition};
 use gabion_protocol::permissions::Account;
 use gabion_tests::Cluster;
 use gabion_tests::cluster::fs_path;
@@ -70,6 +70,57 @@ fn what_versions_keep_comes_back_too() {
     put(&cluster, "/top/v/f", "bad");
     gabion(&cluster, &format!("trash restore -r --force /top --at {before}"));
     assert_eq!(gabion(&cluster, "cat /top/v/f"), "good");
+    cluster.assert_clean();
+}
+
+#[test]
+fn a_forced_restore_continues_after_an_interruption_and_can_then_be_undone() {
+    let cluster = Cluster::plan().masters(1).start();
+    let mut access = cluster.access();
+    access.key_file = cluster.path().join("operator.key");
+    let since_ms = gabion_protocol::process::wall_ms();
+    let since = format!(" --at {}", gabion_protocol::text::exact_time(since_ms));
+    for (top, which, at) in [
+        ("/last", Removals::Last, ""),
+        ("/since", Removals::Since(since_ms), since.as_str()),
+    ] {
+        // A file that shrinks comes back before one that grows, so the interruption falls between them.
+        let (shrinks, grows) = (format!("{top}/shrinks"), format!("{top}/grows"));
+        let contents = || [&shrinks, &grows].map(|path| gabion(&cluster, &format!("cat {path}")));
+        cluster.runtime().block_on(Box::pin(async {
+            let client = connect(&access).await;
+            client.create_dir_all(&fs_path(top)).await.unwrap();
+            for (path, length) in [(&shrinks, 1), (&grows, 5)] {
+                client
+                    .put_if(&fs_path(path), vec![b'1'; length], Precondition::Absent)
+                    .await
+                    .unwrap();
+            }
+            for content in [b"222", b"333"] {
+                for path in [&shrinks, &grows] {
+                    client
+                        .put_if(&fs_path(path), content.to_vec(), Precondition::Exists)
+                        .await
+                        .unwrap();
+                }
+            }
+            let (path, options) = (fs_path(top), Options::default().force(true));
+            let (source, control) = (Source::Removals { path, which }, Control::new());
+            let plan = restore::plan(&client, &source, &options, &control).await.unwrap();
+            let cancelling = control.clone();
+            let stopping = control.on_event(move |event| {
+                if matches!(event, Event::FileAdvanced { .. }) {
+                    cancelling.cancel();
+                }
+            });
+            assert_eq!(plan.apply(&stopping).await.unwrap_err().code(), ErrorCode::Interrupted);
+        }));
+        assert_eq!(contents(), ["1", "333"], "{top}");
+        gabion(&cluster, &format!("trash restore -r --force {top}{at}"));
+        assert_eq!(contents(), ["1", "11111"], "{top}");
+        gabion(&cluster, &format!("trash restore -r --force {top}"));
+        assert_eq!(contents(), ["1", "333"], "{top}");
+    }
     cluster.assert_clean();
 }
 

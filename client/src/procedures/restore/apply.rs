@@ -64,8 +64,12 @@ impl Restore {
     /// the rest.
     ///
     /// # Errors
-    /// [`ErrorCode::Interrupted`]. The errors of single entries are in the report.
+    /// [`ErrorCode::Interrupted`], or a failure to mark the target as unfinished or finished. The errors of single entries are in
+    /// the report.
     pub async fn apply(mut self, control: &Control) -> Result<Report, Error> {
+        if !self.steps.is_empty() {
+            Box::pin(self.mark_directories()).await?;
+        }
         let mut report = Report::default();
         report.outcome.failures = std::mem::take(&mut self.conflicts);
         let mut steps = Vec::from_iter(std::mem::take(&mut self.steps).into_iter().enumerate());
@@ -108,6 +112,9 @@ impl Restore {
             control.check()?;
             report.outcome.skipped += waiting.len() as u64;
             self.inodes.extend(installed);
+        }
+        if report.outcome.is_complete() {
+            Box::pin(self.forget_choice()).await?;
         }
         Ok(report)
     }
@@ -190,6 +197,9 @@ impl Restore {
         options.no_symlinks = true;
         if matches!(step.act, Act::Move | Act::Change) && client.is_upgraded() {
             options.attributes.changes.push(AttributeChange::Undoable);
+        }
+        if let (Act::Make | Act::Copy, Some(marks)) = (step.act, self.marks.get(path)) {
+            options.attributes.changes.extend_from_slice(marks);
         }
         let wanted = match (step.act, step.wanted.as_deref(), present, &step.origin) {
             (Act::Move, _, Some(moved), Origin::Stored(from)) => {

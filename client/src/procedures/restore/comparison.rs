@@ -18,7 +18,8 @@ use crate::procedures::tree::remote_root::RemoteRoot;
 use crate::procedures::{Control, Event};
 use crate::versions::Versioning;
 use crate::{
-    AttributeFilter, Client, Entry, Error, ErrorCode, FileVersion, FsPath, Ino, KeptIn, Metadata, Rights, TrashRef,
+    AttributeChange, AttributeFilter, Client, Entry, Error, ErrorCode, FileVersion, FsPath, Ino, KeptIn, Metadata,
+    Rights, TrashRef,
 };
 
 /// The number of entries that are processed concurrently.
@@ -167,6 +168,8 @@ pub(super) struct Comparison<'a> {
     pub(super) returns: Vec<(FsPath, FsPath, Metadata)>,
     /// The versioned directories whose versions come back from a snapshot.
     pub(super) archives: BTreeMap<FsPath, Archive>,
+    /// The attributes that let a second run continue this one.
+    pub(super) marks: BTreeMap<FsPath, Vec<AttributeChange>>,
 }
 
 /// Returns the filter for all that a restore brings back.
@@ -238,6 +241,7 @@ impl<'a> Comparison<'a> {
             moves: Vec::new(),
             returns: Vec::new(),
             archives: BTreeMap::new(),
+            marks: BTreeMap::new(),
         })
     }
 

@@ -9,6 +9,7 @@ use gabion_protocol::previous::removed_directories;
 
 use super::Removals;
 use super::comparison::{Comparison, Old, Origin, Pair, Replaces, above, all, known, rebase};
+use super::unfinished::{Undoing, rival_paths};
 use crate::base::error::{Context as _, unpack};
 use crate::versions::split_version_position;
 use crate::{Error, ErrorCode, FsPath, Ino, KeptIn, Metadata, TrashEntry, TrashRef};
@@ -143,25 +144,28 @@ impl Comparison<'_> {
             false => is_wanted(entry) || was_removed(entry) || is_freed(&entry.path),
         });
         removals.sort_by_key(|(entry, _)| Reverse(entry.id.removed));
-        match which {
-            Removals::Last => keep_operation(&mut removals, |entry| is_gone && entry.path == *path),
-            Removals::With(ino) => keep_operation(&mut removals, |entry| entry.id.ino == ino),
-            Removals::All | Removals::Since(_) => {}
+        let continued = self.unfinished_choice(which).await?;
+        match (&continued, which) {
+            (Some(undoing), _) => removals.retain(|(entry, _)| undoing.includes(which, entry)),
+            (None, Removals::Last) => keep_operation(&mut removals, |entry| is_gone && entry.path == *path),
+            (None, Removals::With(ino)) => keep_operation(&mut removals, |entry| entry.id.ino == ino),
+            (None, Removals::All | Removals::Since(_)) => {}
         }
-        let versions = self.removed_versions(which, &mut removals).await?;
+        let versions = self.removed_versions(which, &mut removals, continued.as_ref()).await?;
+        let begun = removals.first().filter(|_| self.keeps_choice()).map(|(last, _)| {
+            let times = removals.iter().map(|(entry, _)| entry.removed_ms);
+            let times = times.chain(versions.iter().map(|(.., removed_ms)| *removed_ms));
+            Undoing::new(which, times.fold(last.removed_ms, i64::min), last)
+        });
         let records = Vec::from_iter(removals.extract_if(.., |(entry, _)| is_directory_record(entry)));
         self.follow_renames(&mut removals).await?;
-        // Each path gets its newest removal, or its first one since the time.
-        if at_ms.is_some() || which == Removals::Last && self.options.force {
-            removals.reverse();
+        if let Some(undoing) = &continued {
+            self.warn(&format!("this continues an unfinished restore of {path}"));
+            let entries = Vec::from_iter(removals.iter().map(|(entry, _)| entry));
+            let passed = self.passed_over(undoing, which, entries).await?;
+            removals.retain(|(entry, _)| !passed.contains(&entry.id.ino));
         }
-        let mut chosen = BTreeMap::<FsPath, Removal>::new();
-        for removal in removals {
-            // What was removed after a directory above it belongs to a later directory of that name.
-            if at_ms.is_none() || !above(&removal.0.path).any(|above| chosen.contains_key(&above)) {
-                chosen.entry(removal.0.path.clone()).or_insert(removal);
-            }
-        }
+        let chosen = self.choose_removals(which, removals, continued.as_ref().or(begun.as_ref()));
         let time = |(entry, _): &Removal| (entry.path.clone(), (KeptIn::Trash, entry.removed_ms));
         let mut times = BTreeMap::from_iter(records.iter().chain(chosen.values()).map(time));
         let (left, is_old) = (
@@ -180,7 +184,13 @@ impl Comparison<'_> {
                 loss.entries, loss.directory
             ));
         }
-        let Some(first_ms) = times.values().map(|(_, removed_ms)| *removed_ms).min() else {
+        let continued_ms = continued.map(|undoing| undoing.first_ms);
+        let Some(first_ms) = times
+            .values()
+            .map(|(_, removed_ms)| *removed_ms)
+            .chain(continued_ms)
+            .min()
+        else {
             let message = format!("cannot restore {path}: the trash has nothing that was removed from there");
             let help = "list the trash with `gabion trash list`; to bring back files that were replaced, use --force";
             return Err(Error::refused(ErrorCode::NotFound, message, help));
@@ -203,6 +213,31 @@ impl Comparison<'_> {
         })
         .await?;
         self.open_trees().await
+    }
+
+    /// Chooses among `removals`, which are sorted from the newest on. Each path gets its newest one, or its first one since the time.
+    fn choose_removals(
+        &mut self,
+        which: Removals,
+        mut removals: Vec<Removal>,
+        undoing: Option<&Undoing>,
+    ) -> BTreeMap<FsPath, Removal> {
+        if matches!(which, Removals::Since(_)) || which == Removals::Last && self.options.force {
+            removals.reverse();
+        }
+        let (mut chosen, mut preferred) = (BTreeMap::<FsPath, Removal>::new(), BTreeSet::<FsPath>::new());
+        for removal in removals {
+            let mut rivals = rival_paths(&removal.0.path, which);
+            rivals.retain(|path| chosen.contains_key(path));
+            if rivals.is_empty() {
+                chosen.insert(removal.0.path.clone(), removal);
+            }
+            preferred.extend(rivals);
+        }
+        if let Some(undoing) = undoing {
+            self.marks = undoing.marks(&self.source, preferred.iter().map(|path| &chosen[path].0));
+        }
+        chosen
     }
 
     /// Moves `removals`, which are sorted from the newest on, along with those of their directories that were renamed within the source.

@@ -9,6 +9,7 @@ use gabion_protocol::process::wall_ms;
 use super::Removals;
 use super::comparison::{Comparison, Old, Origin, Replaces, above, filter, known};
 use super::from_trash::{PAUSE_MS, Removal, is_directory_record};
+use super::unfinished::Undoing;
 use crate::procedures::tree::lookup::is_absent;
 use crate::procedures::tree::place::remote_below;
 use crate::versions::{VERSIONS_DIRECTORY, VersionId, VersionPage, Versioning, archived_path, existed_since_ms};
@@ -327,11 +328,12 @@ impl Comparison<'_> {
     }
 
     /// Returns the versioned files that `which` removals have taken from the source, each with the time of its removal. If those
-    /// make up a later operation than the `removals` in the trash, it clears them.
+    /// make up a later operation than the `removals` in the trash, it clears them. A `continued` restore keeps its operation.
     pub(super) async fn removed_versions(
         &self,
         which: Removals,
         removals: &mut Vec<Removal>,
+        continued: Option<&Undoing>,
     ) -> Result<Vec<(FsPath, Old, i64)>, Error> {
         let roots = match self.versioned_directory().await? {
             Some((root, _)) => vec![root],
@@ -375,7 +377,9 @@ impl Comparison<'_> {
         let mut last = removals
             .first()
             .map(|removal| (removal.0.removed_ms, operation(removal)));
-        if let Some((removed_ms, operation, ..)) = removed.iter().find(|(_, operation, ..)| operation.is_some())
+        if let Some(undoing) = continued {
+            last = Some((undoing.first_ms, undoing.operation));
+        } else if let Some((removed_ms, operation, ..)) = removed.iter().find(|(_, operation, ..)| operation.is_some())
             && which == Removals::Last
             && last.is_none_or(|(last_ms, _)| last_ms < *removed_ms)
         {

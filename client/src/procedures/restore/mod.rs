@@ -26,6 +26,7 @@ mod from_versions;
 mod narrowing;
 mod request;
 mod steps;
+mod unfinished;
 
 use std::collections::BTreeMap;
 
@@ -33,7 +34,7 @@ use self::comparison::Comparison;
 pub use self::request::{Choice, Options, Removals, Source};
 pub use self::steps::{Act, Step};
 use super::{Control, Outcome};
-use crate::{ChangeOptions, Client, Error, FsPath, Ino};
+use crate::{AttributeChange, ChangeOptions, Client, Error, FsPath, Ino};
 
 /// A restore that has passed its checks.
 #[derive(Debug)]
@@ -48,6 +49,10 @@ pub struct Restore {
     conflicts: Vec<(String, Error)>,
     /// Conditions and attributes that the caller adds for the target itself.
     extra: ChangeOptions,
+    /// The attributes that let a second run continue this one.
+    marks: BTreeMap<FsPath, Vec<AttributeChange>>,
+    /// The paths among those that are marked before the first step.
+    marked_first: Vec<FsPath>,
 }
 
 /// The result of a restore.

@@ -120,6 +120,8 @@ struct Planner<'a> {
 }
 
 pub(super) fn decide(of: &Comparison<'_>) -> Result<Restore, Error> {
+    let stays = |pair: &Pair| !pair.is_arriving && pair.kept().is_some_and(|found| found.entry.is_directory());
+    let marked_first = of.marks.keys().filter(|path| of.pairs.get(*path).is_none_or(stays));
     let restore = Restore {
         client: of.client.clone(),
         target: of.target.clone(),
@@ -128,6 +130,8 @@ pub(super) fn decide(of: &Comparison<'_>) -> Result<Restore, Error> {
         inodes: BTreeMap::from([(FsPath::root(), Ino::ROOT)]),
         conflicts: Vec::new(),
         extra: ChangeOptions::default(),
+        marks: of.marks.clone(),
+        marked_first: Vec::from_iter(marked_first.cloned()),
     };
     let directories = BTreeMap::from([(FsPath::root(), Directory::default())]);
     let mut planner = Planner {

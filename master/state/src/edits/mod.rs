@@ -17,6 +17,7 @@ mod restores;
 pub(crate) mod sharing;
 pub(crate) mod version_actions;
 
+use gabion_protocol::access::hidden::HIDDEN_PREFIX;
 use gabion_protocol::access::{Reach, Right};
 use gabion_protocol::ids::{Ino, SessionId};
 use gabion_protocol::limits::{BATCH_ROWS_MAX, KEEP_OPEN_MS};
@@ -360,7 +361,7 @@ fn act(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, target: &Target, wall_m
                     matches!(
                         change,
                         AttributeChange::RequireAncestor { .. } | AttributeChange::RequireRevision(_)
-                    )
+                    ) || matches!(change, AttributeChange::Set { name, .. } if name.starts_with(HIDDEN_PREFIX))
                 });
             restores::install(tx, (what, *ino), path?, *replace, may_link)
         }
