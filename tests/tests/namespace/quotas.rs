@@ -7,7 +7,11 @@ use std::io::Write as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use gabion_client::{Client, CreateOptions, Error, ErrorCode, QuotaUse};
+use gabion_client::procedures::restore::{self, Options, Source};
+use gabion_client::procedures::{Control, Event};
+use gabion_client::{
+    AttributeFilter, Client, CreateOptions, Error, ErrorCode, Ino, Precondition, QuotaChange, QuotaLimits, QuotaUse,
+};
 use gabion_tests::cluster::{Cluster, fs_path};
 use gabion_tests::load::{connect, put, survey};
 use gabion_tests::{DEADLINE, Detect, KIB, MIB, content, ledger, scaled, until};
@@ -301,5 +305,46 @@ fn quotas_are_set_shown_and_cleared() {
     operator(&["quota", "clear", "/a", "/"]).ok();
     gabion(&["trash", "restore", "/a/b/f"]).ok();
     put("/a/b/h", 5 * MIB).ok();
+    cluster.assert_clean();
+}
+
+#[test]
+fn an_exceeded_quota_survives_an_interrupted_restore() {
+    let cluster = Cluster::plan().masters(1).start();
+    let mut access = cluster.access();
+    access.key_file = cluster.path().join("operator.key");
+    let run_all = async {
+        let (client, top, file) = (connect(&access).await, fs_path("/d/full"), fs_path("/d/full/f"));
+        let limits = QuotaLimits {
+            bytes: Some(1),
+            entries: None,
+        };
+        well(client.create_dir_all(&top).await);
+        well(client.put_if(&file, vec![1_u8; 9], Precondition::Absent).await);
+        well(client.set_quota(&top, QuotaChange::Set(limits)).await);
+        well(client.create_snapshot(&fs_path("/d"), "s").await);
+        well(client.move_all_to_trash(&top).await);
+
+        let (path, name) = (fs_path("/d"), "s".to_owned());
+        let (source, options) = (Source::Snapshot { path, name }, Options::default());
+        let (control, stopped) = (Control::new(), Control::new());
+        let cancelling = stopped.clone();
+        let stopping = stopped.on_event(move |event| {
+            if matches!(event, Event::FileAdvanced { .. }) {
+                cancelling.cancel();
+            }
+        });
+        let plan = well(restore::plan(&client, &source, &options, &control).await);
+        assert_eq!(plan.apply(&stopping).await.unwrap_err().code(), ErrorCode::Interrupted);
+        assert_eq!(well(client.quota(&top).await).own.limits, QuotaLimits::default());
+
+        let plan = well(restore::plan(&client, &source, &options, &control).await);
+        assert!(well(plan.apply(&control).await).outcome.is_complete());
+        assert_eq!(well(client.stat(&file).await).length, 9);
+        assert_eq!(well(client.quota(&top).await).own.limits, limits);
+        let found = well(client.at(Ino::ROOT).stat(&top, AttributeFilter::All).await);
+        assert_eq!(found.attribute("restore.unfinished"), None);
+    };
+    cluster.runtime().block_on(Box::pin(run_all));
     cluster.assert_clean();
 }

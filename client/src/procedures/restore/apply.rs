@@ -4,7 +4,7 @@ use futures_util::{StreamExt as _, stream};
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::messages::master::{EditAction, Op};
 
-use super::comparison::{AT_ONCE, Origin, UNFINISHED, is_unfinished, links};
+use super::comparison::{AT_ONCE, Origin, UNFINISHED, is_unfinished, known, links};
 use super::steps::Link;
 use super::{Act, Report, Restore, Step};
 use crate::base::error::Context as _;
@@ -15,7 +15,7 @@ use crate::procedures::transfer::conditional::attribute_changes;
 use crate::versions::VersionChange;
 use crate::{
     AttributeChange, AttributeUpdate, Attributes, ChangeOptions, Error, ErrorCode, FsPath, Ino, Metadata, Precondition,
-    QuotaChange,
+    QuotaChange, QuotaLimits,
 };
 
 /// Returns the turn of a step. Steps of the same turn are independent of each other. Those that free space in a quota come first.
@@ -57,6 +57,15 @@ fn last_setting(directory: &Metadata) -> Option<VersionChange> {
         Some(retention) => Some(VersionChange::ObjectLock(Some(retention))),
         None => settings.is_suspended.then_some(VersionChange::Suspend),
     }
+}
+
+fn own_quota(directory: &Metadata) -> Option<QuotaLimits> {
+    directory.settings.as_ref()?.quota
+}
+
+/// Returns whether a new `directory` may get a setting only after its entries. That holds for a quota which they exceed.
+fn needs_mark(origin: &Origin, directory: &Metadata) -> bool {
+    matches!(origin, Origin::Stored(_)) && (last_setting(directory).is_some() || own_quota(directory).is_some())
 }
 
 impl Restore {
@@ -327,7 +336,7 @@ impl Restore {
                     changes.push(VersionChange::Enable.into());
                     changes.extend(settings.has_object_lock.then(|| VersionChange::ObjectLock(None).into()));
                 }
-                if matches!(origin, Origin::Stored(_)) && last_setting(wanted).is_some() {
+                if needs_mark(origin, wanted) {
                     let (name, value) = (UNFINISHED.to_owned(), Vec::new());
                     changes.push(AttributeChange::Set { name, value });
                 }
@@ -366,27 +375,25 @@ impl Restore {
             _ => {}
         }
         let now = client.at(Ino::ROOT).no_symlinks().update(path, options).await?;
-        let is_due = is_new || self.is_in_place && step.present.as_deref().is_some_and(is_unfinished);
-        if let (true, Some(change), Some(now)) = (is_due, last_setting(old), now.versioning()) {
-            // Somebody may have chosen another retention since an interruption.
-            let mut last = match now.default_retention {
-                Some(_) => ChangeOptions::default(),
-                None => ChangeOptions::from(change),
-            };
-            if matches!(step.origin, Origin::Stored(_)) {
-                let name = UNFINISHED.to_owned();
-                last.attributes.changes.push(AttributeChange::Remove { name });
-            }
-            client.at(Ino::ROOT).update(path, last).await?;
+        let unfinished = step.present.as_deref().filter(|present| is_unfinished(present));
+        let is_due = is_new || self.is_in_place && unfinished.is_some();
+        // Somebody may have chosen another retention or quota since an interruption.
+        if let (true, Some(change), Some(now)) = (is_due, last_setting(old), now.versioning())
+            && now.default_retention.is_none()
+        {
+            client.at(Ino::ROOT).update(path, ChangeOptions::from(change)).await?;
         }
-        if let Some(quota) = old
-            .settings
-            .as_ref()
-            .and_then(|settings| settings.quota)
-            .filter(|_| is_new)
+        let lacks_quota = is_new || unfinished.is_some_and(|present| own_quota(present).is_none());
+        if let Some(quota) = own_quota(old).filter(|_| lacks_quota)
             && client.quota(path).await?.own.limits != quota
         {
             client.set_quota(path, QuotaChange::Set(quota)).await?;
+        }
+        if unfinished.is_some() || is_new && needs_mark(&step.origin, old) {
+            let (mut options, name) = (ChangeOptions::default(), UNFINISHED.to_owned());
+            options.attributes.changes.push(AttributeChange::Remove { name });
+            // A directory that could not be versioned has no mark.
+            known(client.at(Ino::ROOT).update(path, options).await)?;
         }
         Ok(())
     }

@@ -25,7 +25,7 @@ use crate::{
 /// The number of entries that are processed concurrently.
 pub(super) const AT_ONCE: usize = 64;
 
-/// Marks a versioned directory that a restore has created, until it has all its settings **[format]**.
+/// Marks a directory that a restore has created, until it has all its settings **[format]**.
 pub(super) const UNFINISHED: &str = "restore.unfinished";
 
 /// The prefixes of the attributes with which Gabion's programs govern an existing entry. A restore leaves them as they are.
