@@ -78,7 +78,7 @@ impl GabionStore {
         })
     }
 
-    /// Sets whether deleted and replaced objects go to the trash, which is the default, or are deleted for good.
+    /// Sets whether deleted and replaced objects go to the trash, which is the default, or are deleted permanently.
     #[must_use]
     pub fn with_trash(mut self, uses_trash: bool) -> Self {
         if uses_trash != self.uses_trash {

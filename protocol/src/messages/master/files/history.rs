@@ -93,7 +93,7 @@ pub enum HistoryPart {
     Snapshots(Option<SnapshotAfter>),
     /// The directories in the trash that were above the path, and the backups that editors have made of it.
     TrashedDirectories,
-    /// The entries of the trash from the path and from below it, after this path and this [`super::TrashId::removed`].
+    /// The entries of the trash from the path and from below it, after this path and this [removal](crate::messages::master::TrashId::removed).
     Trash(Option<(FsPath, u64)>),
     /// The old versions at the path, or those of the files that were removed from below it.
     Versions {
