@@ -9,8 +9,9 @@ use gabion_protocol::inventory::{BUCKETS, Bucket};
 use gabion_protocol::keys::connection_key;
 use gabion_protocol::limits::INVENTORY_DIGESTS;
 use gabion_protocol::messages::master::{
-    AddressReport, BucketPage, Call, ChunkserverCall, DiskReport, Heartbeat, InventoryReport, Program, ProgramReport,
-    Registration, Response, RevocationList, RevocationReport, ScrubProgress, ScrubReport, TrafficReport,
+    AddressReport, BucketPage, Call, ChunkserverCall, ClassReport, ClassSpace, DiskReport, Heartbeat, InventoryReport,
+    Program, ProgramReport, Registration, Response, RevocationList, RevocationReport, ScrubProgress, ScrubReport,
+    SpaceByClass, StorageCall, TrafficReport,
 };
 use gabion_protocol::net::{self, Acceptor, Connection};
 use gabion_protocol::{ErrorCode, Incarnation, ServerId, WireError};
@@ -341,7 +342,25 @@ impl Session<'_> {
             let check = RevocationReport::Check(RevocationList::default().mac);
             due.push(ChunkserverCall::Revocations(check));
         }
-        due.into_iter().map(Call::Chunkserver).collect()
+        let mut due = Vec::from_iter(due.into_iter().map(Call::Chunkserver));
+        // In a cluster with one storage class, this report has the same period as that of the disks.
+        if disks {
+            let mut space = SpaceByClass::default();
+            for disk in state.disks(self.simulator.chunk_bytes) {
+                space.hdd += ClassSpace {
+                    bytes_total: disk.bytes_total,
+                    bytes_free: disk.bytes_free,
+                    bytes_room: disk.bytes_free,
+                };
+            }
+            due.push(Call::Storage(StorageCall::Report(Box::new(ClassReport {
+                server,
+                incarnation,
+                space,
+                page: None,
+            }))));
+        }
+        due
     }
 
     /// Sends the digests from the bucket `next` on, or all of them the first time. Then it sends the lists that the leader asks for,
