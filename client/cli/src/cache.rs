@@ -3,27 +3,16 @@
 use futures_util::{StreamExt as _, stream};
 use gabion_client::terminal::{Failure, Progress, Tally, text};
 use gabion_client::{DiskCache, Error, FsPath, Walk};
-use serde::Serialize;
 
 use crate::args::cache::{Cache, Status};
 use crate::context::Context;
 use crate::each::finish;
 use crate::namespace::glob;
+use crate::print::object;
 use crate::print::print_record;
 
 /// The number of files that are handled at a time.
 const CONCURRENCY: usize = 16;
-
-#[derive(Serialize)]
-struct Record {
-    directory: String,
-    size_bytes: u64,
-    used_bytes: u64,
-    /// The length of the files that were asked about.
-    file_bytes: u64,
-    /// The part of `file_bytes` that is in the cache.
-    cached_bytes: u64,
-}
 
 /// Files with their lengths.
 type Files = Vec<(FsPath, u64)>;
@@ -87,28 +76,21 @@ async fn warm(context: &Context, cache: &DiskCache, paths: &[FsPath]) -> Result<
 async fn status(context: &Context, cache: &DiskCache, arguments: &Status) -> Result<(), Failure> {
     let (used_bytes, mut tally) = (cache.used_bytes().await?, Tally::default());
     let files = find_files(context, &arguments.paths, &mut tally).await;
-    let record = Record {
-        directory: cache.config().directory.display().to_string(),
-        size_bytes: cache.config().bytes_max,
-        used_bytes,
-        file_bytes: length_of(&files),
-        cached_bytes: cached_bytes(context, &files, &mut tally).await,
-    };
+    let (directory, size_bytes) = (cache.config().directory.display().to_string(), cache.config().bytes_max);
+    let (file_bytes, cached_bytes) = (length_of(&files), cached_bytes(context, &files, &mut tally).await);
+    let record = object()
+        .with("directory", &directory)
+        .with("size_bytes", size_bytes)
+        .with("used_bytes", used_bytes)
+        .with("file_bytes", file_bytes)
+        .with("cached_bytes", cached_bytes);
     let size = |bytes| text::size_or_bytes(bytes, arguments.printing.bytes);
     print_record(arguments.printing.output, &record, &|output| {
-        output.line(&format!("directory  {}", text::printable(&record.directory)))?;
-        output.line(&format!(
-            "used       {} of {}",
-            size(used_bytes),
-            size(record.size_bytes)
-        ))?;
+        output.line(&format!("directory  {}", text::printable(&directory)))?;
+        output.line(&format!("used       {} of {}", size(used_bytes), size(size_bytes)))?;
         match arguments.paths.is_empty() {
             true => Ok(()),
-            false => output.line(&format!(
-                "cached     {} of {}",
-                size(record.cached_bytes),
-                size(record.file_bytes)
-            )),
+            false => output.line(&format!("cached     {} of {}", size(cached_bytes), size(file_bytes))),
         }
     })?;
     finish(tally, "file", "checked")

@@ -4,12 +4,14 @@ use std::time::Duration;
 
 use gabion_client::terminal::{Columns, Failure, text};
 use gabion_protocol::ErrorCode;
+use gabion_protocol::FsPath;
 use gabion_protocol::config::Span;
 use gabion_protocol::messages::master::{DirectoryPolicy, ErasureUsage};
 use serde::Serialize;
 
 use crate::args::space::erasure::{Erasure, ErasureClear, ErasureDecode, ErasureSet, ErasureStatus};
 use crate::context::Context;
+use crate::print::object;
 use crate::print::print_text;
 
 pub(crate) async fn run(context: &Context, command: Erasure) -> Result<(), Failure> {
@@ -74,23 +76,6 @@ async fn decode(context: &Context, arguments: ErasureDecode) -> Result<(), Failu
     Ok(())
 }
 
-/// A policy, as JSON.
-#[derive(Debug, Serialize)]
-struct PolicyRecord {
-    directory: String,
-    scheme: String,
-    after_ms: u64,
-    ignore_racks: bool,
-}
-
-/// The policies and the files of a tree, as JSON.
-#[derive(Debug, Serialize)]
-struct StatusRecord {
-    path: String,
-    policies: Vec<PolicyRecord>,
-    bytes: ErasureUsage,
-}
-
 async fn status(context: &Context, arguments: ErasureStatus) -> Result<(), Failure> {
     let (path, _) = context.client.resolve(&arguments.path).await?;
     let (own, bytes) = context
@@ -100,72 +85,61 @@ async fn status(context: &Context, arguments: ErasureStatus) -> Result<(), Failu
     let mut policies = context.operator.erasure_policies().await?;
     policies.retain(|other| other.path.starts_with(&inside) || Some(other) == own.as_ref());
     policies.sort_by(|one, other| one.path.cmp(&other.path));
-    let record = StatusRecord {
-        path: path.to_string(),
-        policies: policies.into_iter().map(PolicyRecord::from).collect(),
-        bytes,
+    let records = policies.iter().map(policy_json);
+    let record = object()
+        .with("path", &path)
+        .list("policies", records)
+        .with("bytes", &bytes);
+    let shown = render(&path, &policies, &bytes, arguments.printing.bytes);
+    print_text(arguments.printing.output, &record, &shown)
+}
+
+fn policy_json(DirectoryPolicy { path, policy, .. }: &DirectoryPolicy) -> impl Serialize {
+    object()
+        .with("directory", path)
+        .with("scheme", policy.scheme.to_string())
+        .with("after_ms", policy.after_ms)
+        .with("ignore_racks", policy.ignores_racks)
+}
+
+fn render(path: &FsPath, policies: &[DirectoryPolicy], bytes: &ErasureUsage, exact: bool) -> String {
+    let racks = |is_ignored| if is_ignored { "ignored" } else { "respected" };
+    let policies = match policies.is_empty() {
+        true => format!("No policy applies to {}.\n", text::printable(path.as_str())),
+        false => Columns::of(policies)
+            .words("scheme", |one| one.policy.scheme)
+            .words("after", |one| Span::from_millis(one.policy.after_ms))
+            .words("racks", |one| racks(one.policy.ignores_racks))
+            .names("directory", |one| &one.path)
+            .text(),
     };
-    print_text(
-        arguments.printing.output,
-        &record,
-        &record.render(arguments.printing.bytes),
-    )
-}
-
-impl From<DirectoryPolicy> for PolicyRecord {
-    fn from(DirectoryPolicy { path, policy, .. }: DirectoryPolicy) -> Self {
-        Self {
-            directory: path,
-            scheme: policy.scheme.to_string(),
-            after_ms: policy.after_ms,
-            ignore_racks: policy.ignores_racks,
-        }
-    }
-}
-
-impl StatusRecord {
-    fn render(&self, exact: bool) -> String {
-        let policies = match self.policies.is_empty() {
-            true => format!("No policy applies to {}.\n", text::printable(&self.path)),
-            false => Columns::of(&self.policies)
-                .words("scheme", |policy| &policy.scheme)
-                .words("after", |policy| Span(Duration::from_millis(policy.after_ms)))
-                .words(
-                    "racks",
-                    |policy| if policy.ignore_racks { "ignored" } else { "respected" },
-                )
-                .names("directory", |policy| &policy.directory)
-                .text(),
-        };
-        let bytes = &self.bytes;
-        let saving = format!(
-            "encoded, which saves {} of disk space",
-            text::size_or_bytes(bytes.saved, exact)
-        );
-        let mut rows = vec![(bytes.encoded, saving.as_str())];
-        let others = [
-            (bytes.decoding, "being decoded"),
-            (bytes.queued, "waiting to be encoded"),
-            (bytes.recent, "waiting, because the files have changed recently"),
-            (
-                bytes.too_few_servers,
-                "waiting, because too few chunkservers or racks are available",
-            ),
-            (bytes.too_small, "skipped, because the chunks are too small"),
-            (
-                bytes.little_saving,
-                "skipped, because encoding would save too little space",
-            ),
-            (
-                bytes.many_replicas,
-                "skipped, because the replicas survive more failures than the scheme would",
-            ),
-            (bytes.no_policy, "replicated, because no policy applies"),
-        ];
-        rows.extend(others.into_iter().filter(|(bytes, _)| *bytes > 0));
-        let states = Columns::of(&rows)
-            .sizes("size", exact, |(bytes, _)| *bytes)
-            .words("state", |(_, state)| state);
-        format!("{policies}\n{}", states.text())
-    }
+    let saving = format!(
+        "encoded, which saves {} of disk space",
+        text::size_or_bytes(bytes.saved, exact)
+    );
+    let mut rows = vec![(bytes.encoded, saving.as_str())];
+    let others = [
+        (bytes.decoding, "being decoded"),
+        (bytes.queued, "waiting to be encoded"),
+        (bytes.recent, "waiting, because the files have changed recently"),
+        (
+            bytes.too_few_servers,
+            "waiting, because too few chunkservers or racks are available",
+        ),
+        (bytes.too_small, "skipped, because the chunks are too small"),
+        (
+            bytes.little_saving,
+            "skipped, because encoding would save too little space",
+        ),
+        (
+            bytes.many_replicas,
+            "skipped, because the replicas survive more failures than the scheme would",
+        ),
+        (bytes.no_policy, "replicated, because no policy applies"),
+    ];
+    rows.extend(others.into_iter().filter(|(bytes, _)| *bytes > 0));
+    let states = Columns::of(&rows)
+        .sizes("size", exact, |(bytes, _)| *bytes)
+        .words("state", |(_, state)| state);
+    format!("{policies}\n{}", states.text())
 }

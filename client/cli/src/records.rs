@@ -9,6 +9,7 @@ use gabion_client::terminal::failure::PARTIAL;
 use gabion_client::terminal::{Failure, text};
 use gabion_protocol::messages::master::{Entry, EntryKind, Health};
 use gabion_protocol::output::note;
+use gabion_protocol::text::rough_span;
 use gabion_protocol::{ErrorCode, FsPath};
 use serde::Serialize;
 
@@ -104,6 +105,11 @@ pub(crate) fn escaped_on_terminal() -> fn(&str) -> Cow<'_, str> {
 /// Formats a checksum as eight hexadecimal digits.
 pub(crate) fn crc32(crc: u32) -> String {
     format!("{crc:08x}")
+}
+
+/// Says how long ago something happened, in whole seconds or a larger unit.
+pub(crate) fn rough_ago(age_ms: u64) -> String {
+    format!("{} ago", rough_span(Duration::from_secs(age_ms / 1000)))
 }
 
 /// Formats the checksum of a file, or `-` if the masters do not know it.

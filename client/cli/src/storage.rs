@@ -1,6 +1,7 @@
 //! `gabion storage`: sets the policies that choose between SSDs and hard disks, and shows where files are.
 
 use gabion_client::terminal::{Columns, Failure, or_dash, text};
+use gabion_protocol::FsPath;
 use gabion_protocol::StorageClass::{self, Hdd, Ssd};
 use gabion_protocol::config::Span;
 use gabion_protocol::messages::master::{StorageDirectory, StorageUsage};
@@ -9,6 +10,7 @@ use serde::Serialize;
 
 use crate::args::space::storage::{Storage, StorageClear, StorageSet, StorageStatus};
 use crate::context::Context;
+use crate::print::object;
 use crate::print::print_text;
 
 pub(crate) async fn run(context: &Context, command: Storage) -> Result<(), Failure> {
@@ -77,33 +79,21 @@ async fn clear(context: &Context, arguments: StorageClear) -> Result<(), Failure
     Ok(())
 }
 
-/// A policy, as JSON.
-#[derive(Debug, Serialize)]
-struct PolicyRecord {
-    directory: String,
-    class: StorageClass,
-    then: Option<StorageClass>,
-    after_ms: Option<u64>,
-}
-
-impl From<StorageDirectory> for PolicyRecord {
-    fn from(StorageDirectory { path, policy, .. }: StorageDirectory) -> Self {
-        let (after_ms, last) = (policy.after_ms(), policy.final_class());
-        Self {
-            directory: path,
-            class: after_ms.map_or(last, |_| Ssd),
-            then: after_ms.map(|_| last),
-            after_ms,
-        }
+/// Returns the class of new files, and the class to which they move later if they do.
+fn classes(policy: StoragePolicy) -> (StorageClass, Option<StorageClass>) {
+    match policy.after_ms() {
+        Some(_) => (Ssd, Some(policy.final_class())),
+        None => (policy.final_class(), None),
     }
 }
 
-/// The policies and the files of a tree, as JSON.
-#[derive(Debug, Serialize)]
-struct StatusRecord {
-    path: String,
-    policies: Vec<PolicyRecord>,
-    bytes: StorageUsage,
+fn policy_json(StorageDirectory { path, policy, .. }: &StorageDirectory) -> impl Serialize {
+    let (class, then) = classes(*policy);
+    object()
+        .with("directory", path)
+        .with("class", class)
+        .with("then", then)
+        .with("after_ms", policy.after_ms())
 }
 
 async fn status(context: &Context, arguments: StorageStatus) -> Result<(), Failure> {
@@ -115,41 +105,35 @@ async fn status(context: &Context, arguments: StorageStatus) -> Result<(), Failu
     let mut policies = context.operator.storage_policies().await?;
     policies.retain(|other| other.path.starts_with(&inside) || Some(other) == own.as_ref());
     policies.sort_by(|one, other| one.path.cmp(&other.path));
-    let record = StatusRecord {
-        path: path.to_string(),
-        policies: policies.into_iter().map(PolicyRecord::from).collect(),
-        bytes,
-    };
-    print_text(
-        arguments.printing.output,
-        &record,
-        &record.render(arguments.printing.bytes),
-    )
+    let records = policies.iter().map(policy_json);
+    let record = object()
+        .with("path", &path)
+        .list("policies", records)
+        .with("bytes", &bytes);
+    let shown = render(&path, &policies, &bytes, arguments.printing.bytes);
+    print_text(arguments.printing.output, &record, &shown)
 }
 
-impl StatusRecord {
-    fn render(&self, exact: bool) -> String {
-        let policies = match self.policies.is_empty() {
-            true => format!("No policy applies to {}.\n", text::printable(&self.path)),
-            false => Columns::of(&self.policies)
-                .words("class", |policy| policy.class)
-                .words("then", |policy| or_dash(policy.then))
-                .words("after", |policy| or_dash(policy.after_ms.map(Span::from_millis)))
-                .names("directory", |policy| &policy.directory)
-                .text(),
-        };
-        let bytes = &self.bytes;
-        let mut rows = vec![(bytes.ssd, "on SSDs"), (bytes.hdd, "on hard disks")];
-        let others = [
-            (bytes.to_ssd, "waiting to move to SSDs"),
-            (bytes.to_hdd, "waiting to move to hard disks"),
-            (bytes.small, "in small chunks, which ignore policies"),
-            (bytes.unknown, "on chunkservers that have not reported their classes"),
-        ];
-        rows.extend(others.into_iter().filter(|(bytes, _)| *bytes > 0));
-        let states = Columns::of(&rows)
-            .sizes("size", exact, |(bytes, _)| *bytes)
-            .words("replicas", |(_, state)| state);
-        format!("{policies}\n{}", states.text())
-    }
+fn render(path: &FsPath, policies: &[StorageDirectory], bytes: &StorageUsage, exact: bool) -> String {
+    let policies = match policies.is_empty() {
+        true => format!("No policy applies to {}.\n", text::printable(path.as_str())),
+        false => Columns::of(policies)
+            .words("class", |one| classes(one.policy).0)
+            .words("then", |one| or_dash(classes(one.policy).1))
+            .words("after", |one| or_dash(one.policy.after_ms().map(Span::from_millis)))
+            .names("directory", |one| &one.path)
+            .text(),
+    };
+    let mut rows = vec![(bytes.ssd, "on SSDs"), (bytes.hdd, "on hard disks")];
+    let others = [
+        (bytes.to_ssd, "waiting to move to SSDs"),
+        (bytes.to_hdd, "waiting to move to hard disks"),
+        (bytes.small, "in small chunks, which ignore policies"),
+        (bytes.unknown, "on chunkservers that have not reported their classes"),
+    ];
+    rows.extend(others.into_iter().filter(|(bytes, _)| *bytes > 0));
+    let states = Columns::of(&rows)
+        .sizes("size", exact, |(bytes, _)| *bytes)
+        .words("replicas", |(_, state)| state);
+    format!("{policies}\n{}", states.text())
 }

@@ -14,6 +14,7 @@ use crate::data::sparse;
 use crate::each::{each, finish};
 use crate::namespace::glob;
 use crate::print::Named;
+use crate::print::object;
 use crate::records::{self, Totals};
 
 pub(crate) async fn cat(context: &Context, cat: Cat) -> Result<(), Failure> {
@@ -59,17 +60,6 @@ pub(crate) async fn to_stdout(context: &Context, path: &FsPath, bar: &FileProgre
     Ok(reader.entry().clone())
 }
 
-/// The checksum of a file, as JSON.
-#[derive(Debug, Serialize)]
-struct ChecksumRecord {
-    path: String,
-    bytes: u64,
-    /// `null` if the file was overwritten in part, so that its checksum is known only after reading it.
-    crc32: Option<String>,
-    /// Whether every byte was read. If not, this is what the masters have recorded.
-    verified: bool,
-}
-
 pub(crate) async fn checksum(context: &Context, checksum: Checksum) -> Result<(), Failure> {
     let mut output = Output::stdout();
     let mut tally = Tally::default();
@@ -79,17 +69,17 @@ pub(crate) async fn checksum(context: &Context, checksum: Checksum) -> Result<()
     each(&checksum.paths, &mut tally, async |path| {
         let (entry, crc) = checksum_of(context, path, checksum.deep, &progress).await?;
         totals.add(&entry);
-        let record = ChecksumRecord {
-            path: path.to_string(),
-            bytes: entry.length,
-            crc32: crc.map(records::crc32),
-            verified: checksum.deep,
-        };
+        let crc32 = crc.map(records::crc32);
+        let record = object()
+            .with("path", path)
+            .with("bytes", entry.length)
+            .with("crc32", crc32.clone())
+            .with("verified", checksum.deep);
         match checksum.printing.output {
             Format::Table => {
-                let crc = record.crc32.as_deref().unwrap_or("unknown ");
-                output.line(&format!("{crc}  {}", text::printable(&record.path)))?;
-                if record.crc32.is_none() {
+                let crc = crc32.as_deref().unwrap_or("unknown ");
+                output.line(&format!("{crc}  {}", text::printable(path.as_str())))?;
+                if crc32.is_none() {
                     context.say(
                         "the checksum is unknown because the file was partly overwritten; use --deep to read the file \
                          and compute it",
@@ -188,14 +178,6 @@ struct FileChunks {
     chunks: Vec<ChunkRecord>,
 }
 
-/// A chunk together with the path of its file, for JSON lines.
-#[derive(Serialize)]
-struct ChunkOfFile<'a> {
-    path: &'a str,
-    #[serde(flatten)]
-    chunk: &'a ChunkRecord,
-}
-
 pub(crate) async fn chunks(context: &Context, chunks: Chunks) -> Result<(), Failure> {
     let mut tally = Tally::default();
     let mut files = Vec::new();
@@ -214,7 +196,7 @@ pub(crate) async fn chunks(context: &Context, chunks: Chunks) -> Result<(), Fail
     match chunks.printing.output {
         Format::Json => output.object(Format::Json, &Named("files", &files))?,
         Format::Jsonl => files.iter().try_for_each(|FileChunks { path, chunks, .. }| {
-            let mut chunks = chunks.iter().map(|chunk| ChunkOfFile { path, chunk });
+            let mut chunks = chunks.iter().map(|chunk| object().with("path", path).and(chunk));
             chunks.try_for_each(|chunk| output.object(Format::Jsonl, &chunk))
         })?,
         Format::Table => {

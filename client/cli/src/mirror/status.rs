@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use gabion_client::procedures::mirror::{self, End, MirrorCondition, MirrorInfo, MirrorRole};
+use gabion_client::procedures::mirror::{self, End, MirrorCondition, MirrorInfo, MirrorRole, MirrorState};
 use gabion_client::snapshot_path;
-use gabion_client::terminal::{Columns, Failure, print, text};
+use gabion_client::terminal::{Columns, Failure, text};
+use gabion_protocol::FsPath;
 use gabion_protocol::output::note;
 use gabion_protocol::process::wall_ms;
 use gabion_protocol::text::rough_span;
@@ -12,90 +13,81 @@ use serde::Serialize;
 
 use crate::args::mirror::Status;
 use crate::context::Context;
-use crate::print::Named;
+use crate::print::{object, print_list};
 
-/// One end of a mirror, as JSON.
-#[derive(Debug, Serialize)]
-struct Record {
-    name: String,
-    role: &'static str,
-    directory: String,
-    peer_cluster: String,
-    state: &'static str,
-    lag_seconds: u64,
-    max_lag_seconds: u64,
-    behind: bool,
+/// One end of a mirror, at the time `now_ms`.
+struct Row<'a> {
+    state: &'a MirrorState,
+    directory: &'a FsPath,
+    condition: MirrorCondition,
     /// The path at which the last complete round can be read.
-    snapshot: String,
-    round_entries: Option<u64>,
-    round_bytes: Option<u64>,
-    /// The error of the last round, if it has failed.
-    error: Option<String>,
-    both_writable: bool,
-    /// The path, at either site, at which another directory has replaced the mirror's.
-    unprotected_path: Option<String>,
-    allowed_key: Option<String>,
-    /// Whether the rounds carry keys and settings.
-    takeover: bool,
-    rehearsal: bool,
+    snapshot: FsPath,
+    now_ms: i64,
 }
 
-impl Record {
-    fn new(end: &End, condition: &MirrorCondition) -> Result<Self, Failure> {
-        let displacement = condition.displacement.as_ref().or(condition.peer_displacement.as_ref());
-        let (MirrorInfo { path, state, .. }, now) = (end.info(), wall_ms());
-        Ok(Self {
-            name: state.name.clone(),
-            role: state.role.name(),
-            directory: path.to_string(),
-            peer_cluster: state.peer.cluster.to_string(),
-            state: match (state.role, &state.received) {
-                _ if state.rolls_back_from().is_some() => "rolling back",
-                (MirrorRole::Target, None) => "first round",
-                _ if state.round.is_some() => "receiving",
-                _ if state.offered.is_some() => "sending",
-                (MirrorRole::Source, Some(_)) => "promoted",
-                _ => "idle",
-            },
-            lag_seconds: state.lag(now).as_secs(),
-            max_lag_seconds: state.max_lag_ms / 1000,
-            behind: state.is_behind(now),
-            snapshot: snapshot_path(path, &state.base.name)?.to_string(),
-            round_entries: state.round.as_ref().map(|round| round.entries),
-            round_bytes: state.round.as_ref().map(|round| round.bytes),
-            error: condition.error.clone(),
-            both_writable: condition.are_both_writable,
-            unprotected_path: displacement.map(|moved| moved.former.to_string()),
-            allowed_key: condition.allowed_key.clone(),
-            takeover: condition.has_takeover,
-            rehearsal: condition.is_rehearsing,
-        })
+impl Row<'_> {
+    fn json(&self) -> impl Serialize {
+        let Self { state, condition, .. } = self;
+        object()
+            .with("name", &state.name)
+            .with("role", state.role.name())
+            .with("directory", self.directory)
+            .with("peer_cluster", state.peer.cluster.to_string())
+            .with("state", self.activity())
+            .with("lag_seconds", state.lag(self.now_ms).as_secs())
+            .with("max_lag_seconds", state.max_lag_ms / 1000)
+            .with("behind", state.is_behind(self.now_ms))
+            .with("snapshot", &self.snapshot)
+            .with("round_entries", state.round.as_ref().map(|round| round.entries))
+            .with("round_bytes", state.round.as_ref().map(|round| round.bytes))
+            .with("error", &condition.error)
+            .with("both_writable", condition.are_both_writable)
+            .with("unprotected_path", self.unprotected_path())
+            .with("allowed_key", &condition.allowed_key)
+            .with("takeover", condition.has_takeover)
+            .with("rehearsal", condition.is_rehearsing)
+    }
+
+    fn activity(&self) -> &'static str {
+        match (self.state.role, &self.state.received) {
+            _ if self.state.rolls_back_from().is_some() => "rolling back",
+            (MirrorRole::Target, None) => "first round",
+            _ if self.state.round.is_some() => "receiving",
+            _ if self.state.offered.is_some() => "sending",
+            (MirrorRole::Source, Some(_)) => "promoted",
+            _ => "idle",
+        }
+    }
+
+    /// Returns the path, at either site, at which another directory has replaced the mirror's.
+    fn unprotected_path(&self) -> Option<String> {
+        let (own, peer) = (&self.condition.displacement, &self.condition.peer_displacement);
+        own.as_ref().or(peer.as_ref()).map(|moved| moved.former.to_string())
     }
 
     fn lag(&self) -> String {
-        rough_span(Duration::from_secs(self.lag_seconds)) + if self.behind { " (behind)" } else { "" }
+        let lag = Duration::from_secs(self.state.lag(self.now_ms).as_secs());
+        let is_behind = self.state.is_behind(self.now_ms);
+        rough_span(lag) + if is_behind { " (behind)" } else { "" }
     }
 
     fn progress(&self) -> String {
-        let progress = match self.round_entries.zip(self.round_bytes) {
-            Some((entries, bytes)) => format!(
-                "{} ({}, {})",
-                self.state,
-                text::count(entries, "entry"),
-                text::size(bytes)
-            ),
-            None => self.state.to_owned(),
-        };
+        let mut progress = self.activity().to_owned();
+        if let Some(round) = &self.state.round {
+            progress += &format!(
+                " ({}, {})",
+                text::count(round.entries, "entry"),
+                text::size(round.bytes)
+            );
+        }
         let problems = [
-            (self.error.is_some(), ", failing"),
-            (self.both_writable, ", split"),
-            (self.unprotected_path.is_some(), ", displaced"),
-            (self.rehearsal, ", rehearsing"),
+            (self.condition.error.is_some(), ", failing"),
+            (self.condition.are_both_writable, ", split"),
+            (self.unprotected_path().is_some(), ", displaced"),
+            (self.condition.is_rehearsing, ", rehearsing"),
         ];
-        problems
-            .iter()
-            .filter(|(applies, _)| *applies)
-            .fold(progress, |all, (_, word)| all + word)
+        progress.extend(problems.iter().filter(|(applies, _)| *applies).map(|(_, word)| *word));
+        progress
     }
 }
 
@@ -133,23 +125,28 @@ pub(super) async fn show(context: &Context, status: Status) -> Result<(), Failur
         Some(name) => vec![End::find(&context.client, name).await?],
         None => mirror::list(&context.client).await?,
     };
-    let (mut records, mut conditions) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
     for end in &ends {
-        let condition = end.condition().await?;
-        records.push(Record::new(end, &condition)?);
-        conditions.push(condition);
+        let MirrorInfo { path, state, .. } = end.info();
+        rows.push(Row {
+            state,
+            directory: path,
+            condition: end.condition().await?,
+            snapshot: snapshot_path(path, &state.base.name)?,
+            now_ms: wall_ms(),
+        });
     }
-    print(status.printing.output, &Named("mirrors", &records), &records, || {
-        Columns::of(&records)
-            .words("name", |record| &record.name)
-            .words("role", |record| record.role)
-            .words("lag", Record::lag)
-            .words("state", Record::progress)
-            .names("snapshot", |record| &record.snapshot)
-            .table()
-    })?;
-    for (record, condition) in records.iter().zip(&conditions).filter(|_| !context.quiet) {
-        warn(&record.name, condition);
+    let table = Columns::of(&rows)
+        .words("name", |row| &row.state.name)
+        .words("role", |row| row.state.role.name())
+        .words("lag", Row::lag)
+        .words("state", Row::progress)
+        .names("snapshot", |row| row.snapshot.as_str())
+        .table();
+    let records = rows.iter().map(Row::json);
+    print_list(status.printing.output, "mirrors", records, &|out| out.table(&table))?;
+    for row in rows.iter().filter(|_| !context.quiet) {
+        warn(&row.state.name, &row.condition);
     }
     Ok(())
 }

@@ -5,12 +5,12 @@ use gabion_client::terminal::{Failure, Output, text};
 use gabion_client::{Client, ClientTls, ErrorCode};
 use gabion_protocol::process::wall_ms;
 use gabion_protocol::text::rough_span;
-use serde::Serialize;
 
 use super::peer;
 use super::roles::show_plan;
 use crate::args::mirror::{Check, Rehearse, Takeover};
 use crate::context::Context;
+use crate::print::object;
 use crate::print::print_record;
 
 pub(super) async fn takeover(context: &Context, arguments: Takeover) -> Result<(), Failure> {
@@ -68,27 +68,6 @@ pub(super) async fn takeover(context: &Context, arguments: Takeover) -> Result<(
     Ok(())
 }
 
-/// The result of `gabion mirror check`, as JSON.
-#[derive(Serialize)]
-struct Record<'a> {
-    ready: bool,
-    lag_seconds: u64,
-    keys: u64,
-    s3_keys: u64,
-    quotas: u64,
-    schedules: u64,
-    buckets: u64,
-    missing: Vec<Missing<'a>>,
-    more_missing: u64,
-}
-
-#[derive(Serialize)]
-struct Missing<'a> {
-    code: &'a str,
-    severity: &'static str,
-    text: &'a str,
-}
-
 fn severity(gap: &Gap) -> &'static str {
     if gap.is_problem { "problem" } else { "note" }
 }
@@ -97,21 +76,22 @@ pub(super) async fn check(context: &Context, Check { name, printing }: Check) ->
     let end = End::find(&context.client, &name).await?;
     let (found, lag) = (mirror::readiness(&end).await?, end.info().state.lag(wall_ms()));
     let problems = found.gaps.iter().filter(|gap| gap.is_problem).count() as u64;
-    let record = Record {
-        ready: problems == 0,
-        lag_seconds: lag.as_secs(),
-        keys: found.keys,
-        s3_keys: found.s3_keys,
-        quotas: found.quotas,
-        schedules: found.schedules,
-        buckets: found.buckets,
-        missing: Vec::from_iter(found.gaps.iter().map(|gap| Missing {
-            code: &gap.code,
-            severity: severity(gap),
-            text: &gap.text,
-        })),
-        more_missing: found.more_gaps,
-    };
+    let missing = found.gaps.iter().map(|gap| {
+        object()
+            .with("code", &gap.code)
+            .with("severity", severity(gap))
+            .with("text", &gap.text)
+    });
+    let record = object()
+        .with("ready", problems == 0)
+        .with("lag_seconds", lag.as_secs())
+        .with("keys", found.keys)
+        .with("s3_keys", found.s3_keys)
+        .with("quotas", found.quotas)
+        .with("schedules", found.schedules)
+        .with("buckets", found.buckets)
+        .list("missing", missing)
+        .with("more_missing", found.more_gaps);
     print_record(printing.output, &record, &|output| {
         output.line(&format!("lag          {}", rough_span(lag)))?;
         for (label, number) in [

@@ -4,13 +4,12 @@ use gabion_client::LinkOptions;
 use gabion_client::procedures::parts::with_advice;
 use gabion_client::terminal::{Failure, Tally};
 use gabion_protocol::{ErrorCode, FsPath};
-use serde::Serialize;
 
 use crate::args::{MakeLinks, ReadLinks};
 use crate::context::Context;
 use crate::each::{each, finish, for_all};
 use crate::namespace::names;
-use crate::print::{Named, print_list};
+use crate::print::{object, print_list};
 use crate::records;
 
 pub(crate) async fn make(context: &Context, links: MakeLinks) -> Result<(), Failure> {
@@ -61,13 +60,6 @@ fn below(directory: &FsPath, target: &str) -> Result<FsPath, Failure> {
     })
 }
 
-/// A symlink, as JSON.
-#[derive(Debug, Serialize)]
-struct Record {
-    path: String,
-    target: String,
-}
-
 pub(crate) async fn read(context: &Context, links: ReadLinks) -> Result<(), Failure> {
     let mut tally = Tally::default();
     let mut found = Vec::new();
@@ -76,14 +68,16 @@ pub(crate) async fn read(context: &Context, links: ReadLinks) -> Result<(), Fail
             true => context.client.resolve(path).await?.0.to_string(),
             false => context.client.read_link(path).await?,
         };
-        let path = path.to_string();
-        found.push(Record { path, target });
+        found.push((path, target));
         Ok(())
     })
     .await;
-    print_list(links.printing.output, Named("links", &found), &|output| {
+    let records = found
+        .iter()
+        .map(|(path, target)| object().with("path", path).with("target", target));
+    print_list(links.printing.output, "links", records, &|output| {
         let shown = records::escaped_on_terminal();
-        let lines = Vec::from_iter(found.iter().map(|link| shown(&link.target))).join("\n");
+        let lines = Vec::from_iter(found.iter().map(|(_, target)| shown(target))).join("\n");
         match links.no_newline || found.is_empty() {
             true => output.bytes(lines.as_bytes()),
             false => output.line(&lines),

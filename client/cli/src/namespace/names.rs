@@ -10,13 +10,12 @@ use gabion_client::{DirOptions, Removed, Trashed, Walk};
 use gabion_protocol::messages::master::{AttributeFilter, Attributes, Entry, EntryKind, FileVersion};
 use gabion_protocol::permissions::{NewEntry, NewMode, USUAL_UMASK};
 use gabion_protocol::{ErrorCode, FsPath, Ino};
-use serde::Serialize;
 
 use crate::args::{self, Mkdir, Move, Remove, Stat};
 use crate::context::Context;
 use crate::each::{each, finish, for_all};
 use crate::namespace::{glob, tree_size};
-use crate::print::{Named, print_list};
+use crate::print::{object, print_list};
 use crate::records::{self, EntryRecord};
 
 pub(crate) async fn make_directories(context: &Context, mkdir: Mkdir) -> Result<(), Failure> {
@@ -38,21 +37,6 @@ pub(crate) async fn make_directories(context: &Context, mkdir: Mkdir) -> Result<
         })
     })
     .await
-}
-
-/// All that is known about an entry, as JSON.
-#[derive(Serialize)]
-struct Described<'a> {
-    #[serde(flatten)]
-    entry: EntryRecord,
-    /// Empty if it was never set.
-    owner: &'a str,
-    group: &'a str,
-    /// Names of its extended attributes.
-    attributes: Vec<&'a str>,
-    /// Version of a file's content, for `upload --if-version`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    version: Option<String>,
 }
 
 /// Returns what is at `path`, with its version if it is a file. With `at_once`, it does not wait to see whether one query
@@ -98,15 +82,15 @@ pub(crate) async fn stat(context: &Context, stat: Stat) -> Result<(), Failure> {
         Ok(())
     })
     .await;
-    let records = found.iter().map(|(path, entry, attributes, version)| Described {
-        entry: EntryRecord::new(path, entry),
-        owner: &attributes.owner,
-        group: &attributes.group,
-        version: version.map(|version| version.to_string()),
-        attributes: attributes.extended.iter().map(|(name, _)| name.as_str()).collect(),
+    let records = found.iter().map(|(path, entry, attributes, version)| {
+        object()
+            .and(EntryRecord::new(path, entry))
+            .with("owner", &attributes.owner)
+            .with("group", &attributes.group)
+            .list("attributes", attributes.extended.iter().map(|(name, _)| name))
+            .optional("version", version.map(|version| version.to_string()))
     });
-    let records: Vec<_> = records.collect();
-    print_list(stat.printing.output, Named("entries", &records), &|output| {
+    print_list(stat.printing.output, "entries", records, &|output| {
         for (i, (path, entry, attributes, version)) in found.iter().enumerate() {
             if i > 0 {
                 output.line("")?;

@@ -9,6 +9,7 @@ use crate::args::{PrintingSizes, QuotaClear, QuotaGet, QuotaSet};
 use crate::context::Context;
 use crate::each::for_all;
 use crate::print::Named;
+use crate::print::object;
 
 /// A limit and its use, as JSON. Fields are renamed only with a new schema number.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -37,12 +38,6 @@ struct Listed<'a> {
     left: u64,
     /// The share of the limit that is used or reserved, rounded down.
     percent: u64,
-}
-
-#[derive(Serialize)]
-struct Listing<'a> {
-    path: &'a str,
-    quotas: &'a [Record],
 }
 
 pub(crate) async fn set(context: &Context, set: QuotaSet) -> Result<(), Failure> {
@@ -77,10 +72,7 @@ pub(crate) async fn clear(context: &Context, clear: QuotaClear) -> Result<(), Fa
 pub(crate) async fn get(context: &Context, get: QuotaGet) -> Result<(), Failure> {
     let report = context.client.quota(&get.path).await?;
     let records = records(&report);
-    let listing = Listing {
-        path: report.path.as_str(),
-        quotas: &records,
-    };
+    let listing = object().with("path", &report.path).with("quotas", &records);
     print(get.printing.output, &listing, &records, || {
         table(&records, get.printing.bytes)
     })

@@ -2,24 +2,13 @@
 
 use gabion_client::ScheduleInfo;
 use gabion_client::terminal::time::Moment;
-use gabion_client::terminal::{Columns, Failure, Table, print, text};
+use gabion_client::terminal::{Columns, Failure, Format, text};
 use gabion_protocol::config::Span;
-use serde::Serialize;
+use gabion_protocol::messages::master::ScheduleRule;
 
 use crate::args::{Schedule, period_text};
 use crate::context::Context;
-use crate::print::Named;
-
-/// A rule of a schedule, as JSON.
-#[derive(Debug, Serialize)]
-struct Record {
-    directory: String,
-    period: String,
-    keep_ms: u64,
-    locked: bool,
-    /// When the next snapshot is due.
-    next: Moment,
-}
+use crate::print::{object, print_list};
 
 pub(crate) async fn run(context: &Context, verb: Schedule) -> Result<(), Failure> {
     match verb {
@@ -36,10 +25,12 @@ pub(crate) async fn run(context: &Context, verb: Schedule) -> Result<(), Failure
         }
         Schedule::List(list) => {
             let found = context.client.snapshot_schedules(list.path.as_ref()).await?;
-            let records: Vec<Record> = found.iter().flat_map(records).collect();
-            print(list.printing.output, &Named("rules", &records), &records, || {
-                table(&records)
-            })?;
+            let rules = Vec::from_iter(
+                found
+                    .iter()
+                    .flat_map(|one| one.rules.iter().map(move |rule| (one, rule))),
+            );
+            print_rules(list.printing.output, &rules)?;
             for moved in context.client.displaced_schedules().await? {
                 let (former, current) = (&moved.former, &moved.current);
                 if list.path.as_ref().is_none_or(|path| path == former || path == current) {
@@ -52,22 +43,22 @@ pub(crate) async fn run(context: &Context, verb: Schedule) -> Result<(), Failure
     Ok(())
 }
 
-fn records(schedule: &ScheduleInfo) -> impl Iterator<Item = Record> {
-    schedule.rules.iter().map(|(rule, next_ms)| Record {
-        directory: schedule.directory.to_string(),
-        period: period_text(rule.period),
-        keep_ms: rule.keep_ms,
-        locked: rule.locked,
-        next: Moment(*next_ms),
-    })
-}
-
-fn table(records: &[Record]) -> Table {
-    Columns::of(records)
-        .words("period", |record| &record.period)
-        .words("keep", |record| Span::from_millis(record.keep_ms).to_string())
-        .words("locked", |record| if record.locked { "yes" } else { "no" })
-        .words("next", |record| record.next)
-        .words("directory", |record| text::printable(&record.directory).into_owned())
-        .table()
+/// Prints rules, each with its schedule and the time at which its next snapshot is due.
+fn print_rules(format: Format, rules: &[(&ScheduleInfo, &(ScheduleRule, i64))]) -> Result<(), Failure> {
+    let records = rules.iter().map(|(schedule, (rule, next_ms))| {
+        object()
+            .with("directory", &schedule.directory)
+            .with("period", period_text(rule.period))
+            .with("keep_ms", rule.keep_ms)
+            .with("locked", rule.locked)
+            .with("next", Moment(*next_ms))
+    });
+    let table = Columns::of(rules)
+        .words("period", |(_, (rule, _))| period_text(rule.period))
+        .words("keep", |(_, (rule, _))| Span::from_millis(rule.keep_ms))
+        .words("locked", |(_, (rule, _))| if rule.locked { "yes" } else { "no" })
+        .words("next", |(_, (_, next_ms))| Moment(*next_ms))
+        .names("directory", |(schedule, _)| schedule.directory.as_str())
+        .table();
+    print_list(format, "rules", records, &|output| output.table(&table))
 }

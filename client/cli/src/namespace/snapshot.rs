@@ -9,44 +9,28 @@ use gabion_client::terminal::time::Moment;
 use gabion_client::terminal::{Columns, Failure, Format, Output, Table, or_dash, print, text, time};
 use gabion_client::{LockEnd, SnapshotDetails, snapshot_path};
 use gabion_protocol::ErrorCode;
+use gabion_protocol::messages::master::SnapshotInfo;
 use gabion_protocol::text::rough_span;
 use serde::Serialize;
 
 use crate::args::{SnapshotCreate, SnapshotDiff, SnapshotList, SnapshotLock, SnapshotRemove, SnapshotState};
 use crate::context::Context;
 use crate::each::for_all;
+use crate::print::object;
 use crate::print::{Named, print_text};
 
-/// A snapshot, as JSON. Fields are renamed only with a new schema number.
-#[derive(Debug, Serialize)]
-struct Record {
-    directory: String,
-    name: String,
-    created: Moment,
-    files: u64,
-    directories: u64,
-    bytes: u64,
-    /// The path at which it can be read.
-    path: String,
-    expires: Option<Moment>,
-    locked_until: Option<Moment>,
-}
-
-impl Record {
-    fn new(details: &SnapshotDetails) -> Result<Self, Failure> {
-        let info = &details.info;
-        Ok(Self {
-            directory: info.directory.to_string(),
-            name: info.name.clone(),
-            created: Moment(info.created_ms),
-            files: info.files,
-            directories: info.directories,
-            bytes: info.bytes,
-            path: snapshot_path(&info.directory, &info.name)?.to_string(),
-            expires: details.expires_ms.map(Moment),
-            locked_until: details.locked_until_ms.map(Moment),
-        })
-    }
+fn snapshot_json(details: &SnapshotDetails) -> Result<impl Serialize, Failure> {
+    let info = &details.info;
+    Ok(object()
+        .with("directory", &info.directory)
+        .with("name", &info.name)
+        .with("created", Moment(info.created_ms))
+        .with("files", info.files)
+        .with("directories", info.directories)
+        .with("bytes", info.bytes)
+        .with("path", snapshot_path(&info.directory, &info.name)?)
+        .with("expires", details.expires_ms.map(Moment))
+        .with("locked_until", details.locked_until_ms.map(Moment)))
 }
 
 pub(crate) async fn create(context: &Context, create: SnapshotCreate) -> Result<(), Failure> {
@@ -104,39 +88,31 @@ pub(crate) async fn lock(context: &Context, lock: SnapshotLock) -> Result<(), Fa
 
 pub(crate) async fn list(context: &Context, list: SnapshotList) -> Result<(), Failure> {
     let found = context.client.snapshot_details(list.path.as_ref()).await?;
-    let records: Vec<Record> = found.iter().map(Record::new).collect::<Result<_, _>>()?;
+    let records: Vec<_> = found.iter().map(snapshot_json).collect::<Result<_, _>>()?;
     let all = Named("snapshots", &records);
     print(list.printing.output, &all, &records, || {
-        table(&records, list.printing.bytes)
+        table(&found, list.printing.bytes)
     })
 }
 
-fn table(records: &[Record], exact: bool) -> Table {
-    let name = |record: &Record| format!("{}@{}", record.directory, record.name);
-    let mut columns = Columns::of(records)
-        .words("created", |record| record.created)
-        .numbers("files", |record| record.files)
-        .sizes("size", exact, |record| record.bytes);
+fn table(snapshots: &[SnapshotDetails], exact: bool) -> Table {
+    let name = |info: &SnapshotInfo| format!("{}@{}", info.directory, info.name);
+    let mut columns = Columns::of(snapshots)
+        .words("created", |one| Moment(one.info.created_ms))
+        .numbers("files", |one| one.info.files)
+        .sizes("size", exact, |one| one.info.bytes);
     // Scripts for earlier releases expect the name in the next column.
-    if records
+    if snapshots
         .iter()
-        .any(|record| record.expires.is_some() || record.locked_until.is_some())
+        .any(|one| one.expires_ms.or(one.locked_until_ms).is_some())
     {
         columns = columns
-            .words("expires", |record| or_dash(record.expires))
-            .words("locked until", |record| or_dash(record.locked_until));
+            .words("expires", |one| or_dash(one.expires_ms.map(Moment)))
+            .words("locked until", |one| or_dash(one.locked_until_ms.map(Moment)));
     }
     columns
-        .words("snapshot", |record| text::printable(&name(record)).into_owned())
+        .words("snapshot", |one| text::printable(&name(&one.info)).into_owned())
         .table()
-}
-
-/// A difference between two states of a directory, as JSON.
-#[derive(Debug, Serialize)]
-struct DifferenceRecord {
-    change: &'static str,
-    kind: &'static str,
-    path: String,
 }
 
 pub(crate) async fn diff(context: &Context, diff: SnapshotDiff) -> Result<(), Failure> {
@@ -152,15 +128,15 @@ pub(crate) async fn diff(context: &Context, diff: SnapshotDiff) -> Result<(), Fa
             Change::Removed => ("removed", '-'),
             _ => ("changed", 'M'),
         };
-        let record = DifferenceRecord {
-            change,
-            kind: kind_name(&difference.entry.kind),
-            path: format!("/{}", difference.name),
-        };
+        let (kind, path) = (kind_name(&difference.entry.kind), format!("/{}", difference.name));
+        let record = object()
+            .with("change", change)
+            .with("kind", kind)
+            .with("path", path.clone());
         match format {
             Format::Json => records.push(record),
             Format::Jsonl => output.object(format, &record)?,
-            Format::Table => output.line(&format!("{sign} {}", text::printable(&record.path)))?,
+            Format::Table => output.line(&format!("{sign} {}", text::printable(&path)))?,
         }
         Ok::<_, Failure>(())
     };

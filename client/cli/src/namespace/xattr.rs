@@ -11,39 +11,20 @@ use tokio::io::AsyncReadExt as _;
 
 use crate::args::ExtendedAttributes;
 use crate::context::Context;
-
-/// An extended attribute, as JSON.
-#[derive(Debug, Serialize)]
-struct Record<'a> {
-    name: &'a str,
-    bytes: u64,
-    /// The value in hexadecimal digits, because it may be any bytes.
-    value_hex: String,
-    /// The value as text, if it is UTF-8.
-    value: Option<&'a str>,
-}
-
-#[derive(Serialize)]
-struct Listing<'a> {
-    path: &'a str,
-    owner: &'a str,
-    group: &'a str,
-    attributes: &'a [Record<'a>],
-}
+use crate::print::object;
 
 pub(crate) async fn run(context: &Context, asked: ExtendedAttributes) -> Result<(), Failure> {
     let client = &context.client;
     match asked {
         ExtendedAttributes::List(list) => {
             let told = client.attributes(&client.resolve(&list.path).await?.0).await?;
-            let records: Vec<_> = told.extended.iter().map(|(name, value)| record(name, value)).collect();
-            let listing = Listing {
-                path: list.path.as_str(),
-                owner: &told.owner,
-                group: &told.group,
-                attributes: &records,
-            };
-            print(list.printing.output, &listing, &records, || table(&records))
+            let records = Vec::from_iter(told.extended.iter().map(attribute_json));
+            let listing = object()
+                .with("path", &list.path)
+                .with("owner", &told.owner)
+                .with("group", &told.group)
+                .with("attributes", &records);
+            print(list.printing.output, &listing, &records, || table(&told.extended))
         }
         ExtendedAttributes::Get(get) => {
             let told = client.attributes(&client.resolve(&get.path).await?.0).await?;
@@ -85,18 +66,18 @@ async fn from_stdin() -> Result<Vec<u8>, Failure> {
     Ok(value)
 }
 
-fn record<'a>(name: &'a str, value: &'a [u8]) -> Record<'a> {
-    Record {
-        name,
-        bytes: value.len() as u64,
-        value_hex: gabion_protocol::keys::hex(value),
-        value: std::str::from_utf8(value).ok(),
-    }
+/// The value may be any bytes, so it is also shown in hexadecimal digits.
+fn attribute_json((name, value): &(String, Vec<u8>)) -> impl Serialize {
+    object()
+        .with("name", name)
+        .with("bytes", value.len())
+        .with("value_hex", gabion_protocol::keys::hex(value))
+        .with("value", std::str::from_utf8(value).ok())
 }
 
-fn table(records: &[Record<'_>]) -> Table {
-    Columns::of(records)
-        .numbers("bytes", |record| record.bytes)
-        .names("name", |record| record.name)
+fn table(attributes: &[(String, Vec<u8>)]) -> Table {
+    Columns::of(attributes)
+        .numbers("bytes", |(_, value)| value.len())
+        .names("name", |(name, _)| name)
         .table()
 }

@@ -11,6 +11,7 @@ use serde::Serialize;
 use super::Screen;
 use crate::args::top::Top as Arguments;
 use crate::context::Context;
+use crate::print::object;
 
 /// The time between two reports.
 const REFRESH: Duration = Duration::from_secs(2);
@@ -22,62 +23,43 @@ const NAME_WIDTH_MIN: usize = 12;
 /// The rows of a terminal that each table needs besides its named ones: the heading, the others, and the space around it.
 const FRAME_ROWS: usize = 4;
 
-#[derive(Serialize)]
-struct Report {
-    time: Moment,
-    /// The time that the figures cover.
-    span_ms: u64,
-    keys: Vec<Row>,
-    machines: Vec<Row>,
-    directories: Vec<Row>,
+fn top_json(top: &Top, time: Moment) -> impl Serialize {
+    // The name is `null` for the sum of all requests that no other row counts.
+    let row = |row: &TopRow| object().with("name", row.name.clone()).and(row.load);
+    object()
+        .with("time", time)
+        .with("span_ms", top.span_ms)
+        .list("keys", top.keys.iter().map(row))
+        .list("machines", top.machines.iter().map(row))
+        .list("directories", top.directories.iter().map(row))
 }
 
-#[derive(Serialize)]
-struct Row {
-    /// `null` for the sum of all requests that no other row counts.
-    name: Option<String>,
-    #[serde(flatten)]
-    load: RequestLoad,
-}
-
-impl Report {
-    fn new(top: Top, lines: usize) -> Self {
-        Self {
-            time: Moment(gabion_protocol::process::wall_ms()),
-            span_ms: top.span_ms,
-            keys: shorten(top.keys, lines),
-            machines: shorten(top.machines, lines),
-            directories: shorten(top.directories, lines),
-        }
-    }
-
-    /// Returns the tables, with names of at most `name_width` characters.
-    fn text(&self, name_width: usize) -> String {
-        let span_ms = self.span_ms.max(1);
-        let rate = |count: u64| format!("{:.1}", count as f64 * 1000.0 / span_ms as f64);
-        let bytes = |count: u64| text::size_or_bytes(count.saturating_mul(1000) / span_ms, false);
-        let table = |heading, rows: &[Row]| {
-            Columns::of(rows)
-                .words(heading, |row| {
-                    last_part(&text::printable(row.name.as_deref().unwrap_or("(others)")), name_width)
-                })
-                .numbers("requests/s", |row| rate(row.load.requests))
-                .numbers("refused/s", |row| rate(row.load.refused))
-                .numbers("work", |row| format!("{}%", row.load.work_us / 10 / span_ms))
-                .numbers("wait", |row| {
-                    format!("{} ms", row.load.wait_us / 1000 / row.load.requests.max(1))
-                })
-                .numbers("written/s", |row| bytes(row.load.written_bytes))
-                .numbers("opened/s", |row| bytes(row.load.opened_bytes))
-                .text()
-        };
-        [
-            table("key", &self.keys),
-            table("machine", &self.machines),
-            table("directory", &self.directories),
-        ]
-        .join("\n")
-    }
+/// Returns the tables, with names of at most `name_width` characters.
+fn tables(top: &Top, name_width: usize) -> String {
+    let span_ms = top.span_ms.max(1);
+    let rate = |count: u64| format!("{:.1}", count as f64 * 1000.0 / span_ms as f64);
+    let bytes = |count: u64| text::size_or_bytes(count.saturating_mul(1000) / span_ms, false);
+    let table = |heading, rows: &[TopRow]| {
+        Columns::of(rows)
+            .words(heading, |row| {
+                last_part(&text::printable(row.name.as_deref().unwrap_or("(others)")), name_width)
+            })
+            .numbers("requests/s", |row| rate(row.load.requests))
+            .numbers("refused/s", |row| rate(row.load.refused))
+            .numbers("work", |row| format!("{}%", row.load.work_us / 10 / span_ms))
+            .numbers("wait", |row| {
+                format!("{} ms", row.load.wait_us / 1000 / row.load.requests.max(1))
+            })
+            .numbers("written/s", |row| bytes(row.load.written_bytes))
+            .numbers("opened/s", |row| bytes(row.load.opened_bytes))
+            .text()
+    };
+    [
+        table("key", &top.keys),
+        table("machine", &top.machines),
+        table("directory", &top.directories),
+    ]
+    .join("\n")
 }
 
 /// Leaves out the beginning of a `name` that has more than `width` characters.
@@ -89,17 +71,16 @@ fn last_part(name: &str, width: usize) -> String {
 }
 
 /// Keeps the first `lines` named rows, and adds up the rest in a last one.
-fn shorten(rows: Vec<TopRow>, lines: usize) -> Vec<Row> {
-    let (mut kept, mut others) = (Vec::new(), RequestLoad::default());
-    for TopRow { name, load } in rows {
-        match name.is_some() && kept.len() < lines {
-            true => kept.push(Row { name, load }),
-            false => others += load,
+fn shorten(rows: &mut Vec<TopRow>, lines: usize) {
+    let mut others = RequestLoad::default();
+    for row in std::mem::take(rows) {
+        match row.name.is_some() && rows.len() < lines {
+            true => rows.push(row),
+            false => others += row.load,
         }
     }
     let (name, load) = (None, others);
-    kept.extend((load.requests > 0).then_some(Row { name, load }));
-    kept
+    rows.extend((load.requests > 0).then_some(TopRow { name, load }));
 }
 
 pub(crate) async fn run(context: &Context, arguments: Arguments) -> Result<(), Failure> {
@@ -120,14 +101,17 @@ async fn show(context: &Context, arguments: &Arguments) -> Result<(), Failure> {
             }
         };
         match answer {
-            Ok(top) => {
+            Ok(mut top) => {
                 let (rows, columns) = screen.size().unwrap_or((usize::MAX, usize::MAX));
                 let lines = (rows / 3)
                     .saturating_sub(FRAME_ROWS)
                     .clamp(1, usize::from(arguments.lines).max(1));
-                let report = Report::new(top, lines);
+                for rows in [&mut top.keys, &mut top.machines, &mut top.directories] {
+                    shorten(rows, lines);
+                }
+                let time = Moment(gabion_protocol::process::wall_ms());
                 let name_width = columns.saturating_sub(FIGURES_WIDTH).max(NAME_WIDTH_MIN);
-                screen.show(&report, report.time, &report.text(name_width))?;
+                screen.show(&top_json(&top, time), time, &tables(&top, name_width))?;
             }
             // The load is watched when something is wrong, so masters that are away do not end it.
             Err(error) if screen.repeats && error.is_retryable() => note(error.report()),

@@ -9,17 +9,10 @@ use gabion_client::procedures::Control;
 use gabion_client::terminal::time::Moment;
 use gabion_client::terminal::{Columns, Failure};
 use gabion_protocol::text::printable;
-use serde::Serialize;
 
 use super::Screen;
 use crate::args::top::Top as Arguments;
-
-#[derive(Serialize)]
-struct Report {
-    time: Moment,
-    #[serde(flatten)]
-    split: TimeSplit,
-}
+use crate::print::object;
 
 fn table(split: &TimeSplit) -> String {
     let mut parts = vec![
@@ -77,8 +70,7 @@ pub(crate) async fn run(directory: &Path, arguments: &Arguments, stop: &Control)
             ));
         };
         let time = Moment(gabion_protocol::process::wall_ms());
-        let report = Report { time, split };
-        screen.show(&report, report.time, &table(&report.split))?;
+        screen.show(&object().with("time", time).and(&split), time, &table(&split))?;
         if !screen.repeats {
             return Ok(());
         }

@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use crate::args::Check;
 use crate::context::Context;
+use crate::print::object;
 
 /// A difference between the two trees, as JSON.
 #[derive(Debug, Serialize)]
@@ -16,12 +17,6 @@ struct Finding {
     /// `differs`, `missing` on the cluster, `extra` there, of another `kind`, or `unreadable`.
     found: &'static str,
     why: String,
-}
-
-#[derive(Serialize)]
-struct Report<'a> {
-    compared: &'a Counts,
-    differences: &'a [Finding],
 }
 
 pub(crate) async fn run(context: &Context, check: Check) -> Result<(), Failure> {
@@ -55,10 +50,9 @@ pub(crate) async fn run(context: &Context, check: Check) -> Result<(), Failure> 
         why: finding.description,
     }));
     findings.sort_by(|a, b| a.path.cmp(&b.path));
-    let report = Report {
-        compared: &comparison.counts,
-        differences: &findings,
-    };
+    let report = object()
+        .with("compared", &comparison.counts)
+        .with("differences", &findings);
     print(check.printing.output, &report, &findings, || table(&findings))?;
     context.say(&summary(&comparison.counts, &findings));
     match findings.is_empty() {

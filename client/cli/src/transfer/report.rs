@@ -10,25 +10,11 @@ use serde::Serialize;
 
 use crate::context::Context;
 use crate::each;
-use crate::print::Named;
+use crate::print::{object, print_list};
 use crate::records::{EntryRecord, Totals};
 
 /// The most warnings about metadata that are printed.
 const WARNINGS_MAX: usize = 20;
-
-/// A file that was transferred, as JSON.
-#[derive(Debug, Serialize)]
-struct FileRecord {
-    /// The local path of an uploaded file.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    source: Option<String>,
-    /// The local path of a downloaded file.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    target: Option<String>,
-    kept_bytes: u64,
-    #[serde(flatten)]
-    entry: EntryRecord,
-}
 
 /// A file or symlink that would be created, as JSON.
 #[derive(Debug, Serialize)]
@@ -46,14 +32,6 @@ enum Content {
     Bytes(Option<u64>),
     /// Target of a symlink.
     StandsFor(String),
-}
-
-#[derive(Serialize)]
-struct Plans<'a> {
-    dry_run: bool,
-    directories: Vec<String>,
-    files: &'a [Planned],
-    links: &'a [Planned],
 }
 
 /// Prints what `plan` would do.
@@ -77,12 +55,12 @@ pub(super) fn show_plan(plan: &Transfer, format: Format, direction: Direction) -
     let all = steps.map(planned).collect::<Result<Vec<_>, Failure>>()?;
     let (files, links) = all.split_at(of(Act::Copy).count());
     let directories = of(Act::Make).map(|step| Ok(step.places()?.target.to_string()));
-    let plans = Plans {
-        dry_run: true,
-        directories: directories.collect::<Result<_, Failure>>()?,
-        files,
-        links,
-    };
+    let directories: Vec<_> = directories.collect::<Result<_, Failure>>()?;
+    let plans = object()
+        .with("dry_run", true)
+        .with("directories", directories)
+        .with("files", files)
+        .with("links", links);
     print(format, &plans, &all, || table(&all))?;
     each::finish(plan.expected_outcome().into(), "file", verb(direction))
 }
@@ -163,16 +141,17 @@ pub(super) fn end(
     format: Format,
 ) -> Result<(), Failure> {
     let is_up = direction == Direction::Up;
-    let record = |file: &TransferredFile| FileRecord {
-        source: is_up.then(|| file.local.display().to_string()),
-        target: (!is_up).then(|| file.local.display().to_string()),
-        kept_bytes: file.kept_bytes,
-        entry: EntryRecord::new(&file.remote, &file.entry),
+    let record = |file: &TransferredFile| {
+        object()
+            .with(
+                if is_up { "source" } else { "target" },
+                file.local.display().to_string(),
+            )
+            .with("kept_bytes", file.kept_bytes)
+            .and(EntryRecord::new(&file.remote, &file.entry))
     };
-    let listed = report.files.iter().filter(|_| format != Format::Table);
-    let records: Vec<_> = listed.map(record).collect();
     // The results of the files count even if the reader of the list is gone.
-    let printed = print(format, &Named("files", &records), &records, || Table::new(&[]));
+    let printed = print_list(format, "files", report.files.iter().map(record), &|_| Ok(()));
     let totals = totals(&report);
     if !totals.is_empty() {
         context.say(&summary(direction, &totals, &report));

@@ -13,6 +13,7 @@ use super::report;
 use crate::args::{self, Sync};
 use crate::context::Context;
 use crate::each;
+use crate::print::object;
 
 /// One change, as JSON.
 #[derive(Debug, Serialize)]
@@ -21,13 +22,6 @@ struct Action<'a> {
     path: &'a str,
     bytes: u64,
     why: &'a str,
-}
-
-#[derive(Serialize)]
-struct Actions<'a> {
-    dry_run: bool,
-    equal: u64,
-    actions: &'a [Action<'a>],
 }
 
 pub(crate) async fn run(context: &Context, sync: Sync) -> Result<(), Failure> {
@@ -126,11 +120,10 @@ fn action(step: &Step) -> Action<'_> {
 fn show(plan: &Transfer, sync: &Sync) -> Result<(), Failure> {
     // The two trees themselves are not listed.
     let actions: Vec<_> = plan.steps().filter(|step| !step.name.is_empty()).map(action).collect();
-    let all = Actions {
-        dry_run: sync.dry_run,
-        equal: plan.unchanged(),
-        actions: &actions,
-    };
+    let all = object()
+        .with("dry_run", sync.dry_run)
+        .with("equal", plan.unchanged())
+        .with("actions", &actions);
     // After a sync, the summary says what was done. With `--dry-run`, the user has asked for this list.
     print(sync.printing.output, &all, &actions, || match sync.dry_run {
         true => table(&actions),

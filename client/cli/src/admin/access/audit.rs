@@ -6,79 +6,47 @@ use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
 use gabion_client::terminal::{Failure, Format, Output, text, time};
-use gabion_protocol::FsPath;
 use gabion_protocol::config::Span;
 use gabion_protocol::ids::Timeline;
-use gabion_protocol::keys::Role;
 use gabion_protocol::messages::master::{AuditAction, AuditGap, AuditQuery, AuditRecord};
 use gabion_protocol::output::note;
 use serde::Serialize;
 
 use crate::args::admin::access::Audit;
 use crate::context::Context;
-use crate::print::check_endless;
+use crate::print::{check_endless, object};
 
 /// Time between two requests for new records.
 const POLL: Duration = Duration::from_millis(500);
 const RESTORED: &str =
     "warning: the masters were restored; the changes that the restore has undone are no longer in the trail";
 
-#[derive(Default, Serialize)]
-struct Listing {
-    records: Vec<Record>,
-    gaps: Vec<GapRecord>,
+fn record_json(AuditRecord { number, key, entry }: &AuditRecord) -> impl Serialize {
+    object()
+        .with("number", number)
+        .with("time", text::rfc3339(entry.time_ms))
+        .with("key", &key.id)
+        .with("role", key.role)
+        .with("claimed_user", &entry.user)
+        .with("action", entry.action)
+        .with("path", &entry.path)
+        .with("to", &entry.to)
+        .with("files", entry.files)
+        .with("directories", entry.directories)
+        .with("bytes", entry.bytes)
 }
 
-#[derive(Serialize)]
-struct Record {
-    number: u64,
-    time: String,
-    key: String,
-    role: Role,
-    /// The user that the holder of the key claimed to act for.
-    claimed_user: Option<String>,
-    action: AuditAction,
-    path: FsPath,
-    to: Option<FsPath>,
-    files: u64,
-    directories: u64,
-    bytes: u64,
-}
-
-#[derive(Serialize)]
-struct GapRecord {
-    key: String,
-    role: Role,
-    /// The time of the newest record that was dropped.
-    until: String,
-}
-
-impl From<AuditRecord> for Record {
-    fn from(AuditRecord { number, key, entry }: AuditRecord) -> Self {
-        Self {
-            number,
-            time: text::rfc3339(entry.time_ms),
-            key: key.id,
-            role: key.role,
-            claimed_user: entry.user,
-            action: entry.action,
-            path: entry.path,
-            to: entry.to,
-            files: entry.files,
-            directories: entry.directories,
-            bytes: entry.bytes,
-        }
-    }
-}
-
-impl From<AuditGap> for GapRecord {
-    fn from(gap: AuditGap) -> Self {
-        Self {
-            key: gap.key.id,
-            role: gap.key.role,
-            until: text::rfc3339(gap.until_ms),
-        }
-    }
+fn listing_json(records: &[AuditRecord], gaps: &[AuditGap]) -> impl Serialize {
+    let gaps = gaps.iter().map(|AuditGap { key, until_ms }| {
+        let until = text::rfc3339(*until_ms);
+        object()
+            .with("key", &key.id)
+            .with("role", key.role)
+            .with("until", until)
+    });
+    object()
+        .list("records", records.iter().map(record_json))
+        .list("gaps", gaps)
 }
 
 pub(crate) async fn run(context: &Context, arguments: Audit) -> Result<(), Failure> {
@@ -91,7 +59,7 @@ async fn list(context: &Context, arguments: &Audit) -> Result<(), Failure> {
     let (began, mut after) = (Instant::now(), 0);
     // Whether the last page reached the end of the trail.
     let mut is_current = false;
-    let (mut listing, mut incomplete) = (Listing::default(), BTreeSet::new());
+    let (mut records, mut gaps, mut incomplete) = (Vec::new(), Vec::new(), BTreeSet::new());
     // With --follow, the command must outlast an outage, and the key may be used later.
     if let Some(name) = arguments.key.as_ref().filter(|_| !arguments.follow) {
         let known = context.operator.keys().await?.keys;
@@ -120,13 +88,13 @@ async fn list(context: &Context, arguments: &Audit) -> Result<(), Failure> {
                 for gap in page.gaps.into_iter().filter(|gap| incomplete.insert(gap.key.clone())) {
                     // Even with --quiet: a missing record must not be taken as proof that nothing happened.
                     note(warning(&gap));
-                    listing.gaps.push(gap.into());
+                    gaps.push(gap);
                 }
                 for record in page.records {
                     match format {
                         Format::Table => output.line(&line(&record, arguments.printing.bytes))?,
-                        Format::Jsonl => output.object(format, &Record::from(record))?,
-                        Format::Json => listing.records.push(record.into()),
+                        Format::Jsonl => output.object(format, &record_json(&record))?,
+                        Format::Json => records.push(record),
                     }
                 }
                 after = page.last;
@@ -138,7 +106,7 @@ async fn list(context: &Context, arguments: &Audit) -> Result<(), Failure> {
             Err(error) => return Err(error.into()),
         }
         if format == Format::Json {
-            output.object(format, &listing)?;
+            output.object(format, &listing_json(&records, &gaps))?;
         }
         output.flush()?;
         if !arguments.follow {
@@ -199,7 +167,9 @@ fn name(action: AuditAction) -> &'static str {
 
 #[cfg(test)]
 mod tests {
+    use gabion_protocol::FsPath;
     use gabion_protocol::keys::Identity;
+    use gabion_protocol::keys::Role;
     use gabion_protocol::messages::master::AuditEntry;
 
     use super::*;
@@ -210,7 +180,7 @@ mod tests {
             role: Role::Client,
             id: "ann".to_owned(),
         };
-        let record = AuditRecord {
+        let mut record = AuditRecord {
             number: 7,
             key: key.clone(),
             entry: AuditEntry {
@@ -230,12 +200,11 @@ mod tests {
         assert!(warning(&gap).contains(&crate::records::tests::in_local_time(
             "client ann is incomplete, because its records up to 1970-01-01 00:00:00+00:00"
         )));
-        let mut listing = Listing {
-            records: vec![record.into()],
-            gaps: vec![gap.into()],
-        };
-        listing.records[0].claimed_user = Some("x".to_owned());
+        record.entry.user = Some("x".to_owned());
         let expected = r#"{"records":[{"number":7,"time":"1970-01-01T00:00:01Z","key":"ann","role":"client","claimed_user":"x","action":"rename","path":"/a -> /b","to":"/c\u001b[2J","files":1,"directories":2,"bytes":2048}],"gaps":[{"key":"ann","role":"client","until":"1970-01-01T00:00:00Z"}]}"#;
-        assert_eq!(serde_json::to_string(&listing).unwrap(), expected);
+        assert_eq!(
+            serde_json::to_string(&listing_json(&[record], &[gap])).unwrap(),
+            expected
+        );
     }
 }

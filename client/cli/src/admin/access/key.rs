@@ -8,30 +8,13 @@ use gabion_client::terminal::{Columns, Failure, Format, Table, or_dash, print, t
 use gabion_protocol::FsPath;
 use gabion_protocol::access::{DirectoryGrant, Right, history_of, history_path};
 use gabion_protocol::keys::{Identity, Role};
-use gabion_protocol::messages::master::{DefaultAccess, KeyChange, KeyInfo, KeyPlan, KeyUse};
+use gabion_protocol::messages::master::{ConnectionKind, DefaultAccess, KeyChange, KeyInfo, KeyPlan};
 use serde::Serialize;
 
 use crate::args::admin::access::{Applying, Key};
 use crate::context::Context;
+use crate::print::object;
 use crate::print::print_json;
-
-#[derive(Serialize)]
-struct ListRecord<'a> {
-    /// The access of client keys that have never been granted a directory.
-    default: DefaultAccess,
-    keys: &'a [KeyRecord],
-}
-
-#[derive(Serialize)]
-struct KeyRecord {
-    name: String,
-    role: Role,
-    access: Access,
-    /// `null` if the key has never been granted a directory.
-    grants: Option<Vec<DirectoryGrant>>,
-    /// The last use for each kind of connection, the newest first.
-    uses: Vec<UseRecord>,
-}
 
 /// What a key may do at this moment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -46,83 +29,59 @@ enum Access {
     Revoked,
 }
 
-#[derive(Serialize)]
-struct UseRecord {
-    time: String,
-    #[serde(skip)]
-    time_ms: i64,
-    address: String,
-    level: u32,
-    tls: bool,
-    root: u32,
-}
-
-#[derive(Serialize)]
-struct PlanRecord {
-    changes: Vec<String>,
-    warnings: Vec<String>,
-    /// Whether this run made the changes.
-    changed: bool,
-}
-
-impl KeyRecord {
-    fn new(key: KeyInfo, default: DefaultAccess) -> Self {
-        let access = match (key.identity.role, &key.grants, default) {
-            _ if key.is_revoked => Access::Revoked,
-            (Role::Master | Role::Chunkserver, ..) => Access::Server,
-            (Role::Operator, ..) | (Role::Client, None, DefaultAccess::Full) => Access::Full,
-            (Role::Client, Some(grants), _) if !grants.is_empty() => Access::Granted,
-            (Role::Client, ..) => Access::None,
-        };
-        Self {
-            name: key.identity.id,
-            role: key.identity.role,
-            access,
-            grants: key.grants,
-            uses: key.uses.into_iter().map(UseRecord::from).collect(),
+impl Access {
+    /// `default` is the access of client keys that have never been granted a directory.
+    fn of(key: &KeyInfo, default: DefaultAccess) -> Self {
+        match (key.identity.role, &key.grants, default) {
+            _ if key.is_revoked => Self::Revoked,
+            (Role::Master | Role::Chunkserver, ..) => Self::Server,
+            (Role::Operator, ..) | (Role::Client, None, DefaultAccess::Full) => Self::Full,
+            (Role::Client, Some(grants), _) if !grants.is_empty() => Self::Granted,
+            (Role::Client, ..) => Self::None,
         }
     }
-
-    fn shown_access(&self) -> String {
-        let is_default = self.role == Role::Client && self.grants.is_none();
-        let shown = match self.access {
-            Access::Full if is_default => "full (default)",
-            Access::None if is_default => "none (default)",
-            Access::Full => "full",
-            Access::None => "none",
-            Access::Server => "server",
-            Access::Revoked => "revoked",
-            Access::Granted => {
-                let grants = self.grants.iter().flatten();
-                let grants: Vec<_> = grants
-                    .map(describe_grant)
-                    .map(|(right, path)| format!("{right} {path}"))
-                    .collect();
-                return text::printable(&grants.join(", ")).into_owned();
-            }
-        };
-        shown.to_owned()
-    }
-
-    /// Lists the different values of a property among the key's uses, so that one outdated program is not hidden by a newer one.
-    fn distinct<T: Ord + Display>(&self, property: fn(&UseRecord) -> T) -> String {
-        let values: BTreeSet<T> = self.uses.iter().map(property).collect();
-        let values: Vec<_> = values.iter().map(T::to_string).collect();
-        or_dash((!values.is_empty()).then(|| values.join(",")))
-    }
 }
 
-impl From<KeyUse> for UseRecord {
-    fn from(used: KeyUse) -> Self {
-        Self {
-            time: text::rfc3339(used.time_ms),
-            time_ms: used.time_ms,
-            address: used.address,
-            level: used.kind.level,
-            tls: used.kind.is_encrypted,
-            root: used.kind.root,
+fn key_json(key: &KeyInfo, default: DefaultAccess) -> impl Serialize {
+    let uses = key.uses.iter().map(|used| {
+        object()
+            .with("time", text::rfc3339(used.time_ms))
+            .with("address", &used.address)
+            .with("level", used.kind.level)
+            .with("tls", used.kind.is_encrypted)
+            .with("root", used.kind.root)
+    });
+    object()
+        .with("name", &key.identity.id)
+        .with("role", key.identity.role)
+        .with("access", Access::of(key, default))
+        .with("grants", &key.grants)
+        .list("uses", uses)
+}
+
+fn shown_access(key: &KeyInfo, default: DefaultAccess) -> String {
+    let is_default = key.identity.role == Role::Client && key.grants.is_none();
+    let shown = match Access::of(key, default) {
+        Access::Full if is_default => "full (default)",
+        Access::None if is_default => "none (default)",
+        Access::Full => "full",
+        Access::None => "none",
+        Access::Server => "server",
+        Access::Revoked => "revoked",
+        Access::Granted => {
+            let grants = key.grants.iter().flatten().map(describe_grant);
+            let grants = Vec::from_iter(grants.map(|(right, path)| format!("{right} {path}")));
+            return text::printable(&grants.join(", ")).into_owned();
         }
-    }
+    };
+    shown.to_owned()
+}
+
+/// Lists the different values of a property among the key's uses, so that one outdated program is not hidden by a newer one.
+fn distinct<T: Ord + Display>(key: &KeyInfo, property: fn(&ConnectionKind) -> T) -> String {
+    let values: BTreeSet<T> = key.uses.iter().map(|used| property(&used.kind)).collect();
+    let values: Vec<_> = values.iter().map(T::to_string).collect();
+    or_dash((!values.is_empty()).then(|| values.join(",")))
 }
 
 pub(crate) async fn run(context: &Context, command: Key) -> Result<(), Failure> {
@@ -195,30 +154,31 @@ pub(crate) fn describe_grant(grant: &DirectoryGrant) -> (String, FsPath) {
 
 async fn list(context: &Context, format: Format) -> Result<(), Failure> {
     let list = context.operator.keys().await?;
-    let (default, keys) = (list.default, list.keys.into_iter());
-    let keys: Vec<_> = keys.map(|key| KeyRecord::new(key, default)).collect();
-    print(format, &ListRecord { default, keys: &keys }, &keys, || table(&keys))?;
+    let (default, keys) = (list.default, list.keys);
+    let records = Vec::from_iter(keys.iter().map(|key| key_json(key, default)));
+    let all = object().with("default", default).with("keys", &records);
+    print(format, &all, &records, || table(&keys, default))?;
     if format == Format::Table {
         context.say(match default {
             DefaultAccess::Full => "client keys that have never been granted a directory have full access",
             DefaultAccess::None => "client keys that have never been granted a directory have no access",
         });
-        warn_of_orphaned_grants(context, &keys).await?;
+        warn_of_orphaned_grants(
+            context,
+            keys.iter().filter(|key| Access::of(key, default) == Access::Granted),
+        )
+        .await?;
     }
     Ok(())
 }
 
 /// Warns of each granted path at which there is no directory, because its grants apply to whichever directory appears there next.
-async fn warn_of_orphaned_grants(context: &Context, keys: &[KeyRecord]) -> Result<(), Failure> {
+async fn warn_of_orphaned_grants(context: &Context, keys: impl Iterator<Item = &KeyInfo>) -> Result<(), Failure> {
     let mut holders = BTreeMap::<_, Vec<&str>>::new();
-    for key in keys.iter().filter(|key| key.access == Access::Granted) {
-        for grant in key
-            .grants
-            .iter()
-            .flatten()
-            .filter(|grant| history_of(&grant.path).is_none())
-        {
-            holders.entry(&grant.path).or_default().push(&key.name);
+    for key in keys {
+        let grants = key.grants.iter().flatten();
+        for grant in grants.filter(|grant| history_of(&grant.path).is_none()) {
+            holders.entry(&grant.path).or_default().push(&key.identity.id);
         }
     }
     for (path, names) in holders {
@@ -238,40 +198,41 @@ async fn warn_of_orphaned_grants(context: &Context, keys: &[KeyRecord]) -> Resul
     Ok(())
 }
 
-fn table(keys: &[KeyRecord]) -> Table {
+fn table(keys: &[KeyInfo], default: DefaultAccess) -> Table {
     Columns::of(keys)
-        .names("name", |key| &key.name)
-        .words("role", |key| key.role)
+        .names("name", |key| &key.identity.id)
+        .words("role", |key| key.identity.role)
         .words("last use", |key| {
             or_dash(key.uses.first().map(|last| time::local(last.time_ms)))
         })
         .names("from", |key| key.uses.first().map_or("-", |last| &last.address))
-        .words("level", |key| key.distinct(|used| used.level))
-        .words("tls", |key| key.distinct(|used| if used.tls { "yes" } else { "no" }))
-        .words("root", |key| key.distinct(|used| used.root))
-        .words("access", KeyRecord::shown_access)
+        .words("level", |key| distinct(key, |kind| kind.level))
+        .words("tls", |key| {
+            distinct(key, |kind| if kind.is_encrypted { "yes" } else { "no" })
+        })
+        .words("root", |key| distinct(key, |kind| kind.root))
+        .words("access", |key| shown_access(key, default))
         .table()
 }
 
 fn show_plan(context: &Context, plan: KeyPlan, applying: &Applying) -> Result<(), Failure> {
-    let record = PlanRecord {
-        changed: applying.apply && !plan.changes.is_empty(),
-        changes: plan.changes,
-        warnings: plan.warnings,
-    };
+    let record = object()
+        .with("changes", &plan.changes)
+        .with("warnings", &plan.warnings)
+        .with("changed", applying.apply && !plan.changes.is_empty());
     print_json(applying.printing.output, &record)?;
     // The sentences contain paths, which users have chosen.
     let label = if applying.apply { "done" } else { "plan" };
-    for change in &record.changes {
+    for change in &plan.changes {
         context.say(&format!("{label}: {}", text::printable(change)));
     }
-    if record.changes.is_empty() {
+    if plan.changes.is_empty() {
         context.say("nothing to change");
     }
-    for warning in &record.warnings {
+    for warning in &plan.warnings {
         context.say(&format!("warning: {}", text::printable(warning)));
     }
-    match applying.apply || record.changes.is_empty() {
+    match applying.apply || plan.changes.is_empty() {
         true => Ok(()),
         false => context.not_applied(),
     }
@@ -279,7 +240,7 @@ fn show_plan(context: &Context, plan: KeyPlan, applying: &Applying) -> Result<()
 
 #[cfg(test)]
 mod tests {
-    use gabion_protocol::messages::master::ConnectionKind;
+    use gabion_protocol::messages::master::KeyUse;
 
     use super::*;
 
@@ -319,7 +280,7 @@ mod tests {
             key(Role::Client, "eve", Some(&grants)),
             key(Role::Operator, "op", None),
         ];
-        let keys = keys.map(|key| KeyRecord::new(key, DefaultAccess::Full));
+
         let expected = "\
 NAME  ROLE      LAST USE                   FROM      LEVEL  TLS     ROOT  ACCESS
 ann   client    1970-01-01 00:00:02+00:00  10.0.0.7  2,3    no,yes  1     write /a, read /b\\u{1b}
@@ -328,8 +289,14 @@ ci    client    -                          -         -      -       -     none
 eve   client    -                          -         -      -       -     revoked
 op    operator  -                          -         -      -       -     full
 ";
-        assert_eq!(table(&keys).to_string(), crate::records::tests::in_local_time(expected));
+        assert_eq!(
+            table(&keys, DefaultAccess::Full).to_string(),
+            crate::records::tests::in_local_time(expected)
+        );
         let expected = r#"{"name":"ann","role":"client","access":"granted","grants":[{"path":"/a","right":"write"},{"path":"/b\u001b","right":"read"}],"uses":[{"time":"1970-01-01T00:00:02Z","address":"10.0.0.7","level":3,"tls":true,"root":1},{"time":"1970-01-01T00:00:01Z","address":"10.0.0.7","level":2,"tls":false,"root":1}]}"#;
-        assert_eq!(serde_json::to_string(&keys[0]).unwrap(), expected);
+        assert_eq!(
+            serde_json::to_string(&key_json(&keys[0], DefaultAccess::Full)).unwrap(),
+            expected
+        );
     }
 }

@@ -1,7 +1,5 @@
 //! `gabion admin key limit` and `limits`: slow down client keys.
 
-use std::num::NonZeroU32;
-
 use gabion_client::Role;
 use gabion_client::terminal::{Columns, Failure, Format, or_dash};
 use gabion_protocol::messages::master::KeyLimit;
@@ -11,45 +9,27 @@ use serde::Serialize;
 
 use crate::args::admin::access::KeyLimitChange;
 use crate::context::Context;
-use crate::print::{Named, print_json, print_list};
+use crate::print::{object, print_json, print_list};
 
-#[derive(Serialize)]
-struct LimitRecord {
-    key: String,
-    /// In percent of an ordinary key's share.
-    share: u8,
-    requests_per_second: Option<NonZeroU32>,
-}
-
-#[derive(Serialize)]
-struct ChangeRecord {
-    old: LimitRecord,
-    new: LimitRecord,
-    /// Whether this run made the change.
-    changed: bool,
-}
-
-impl LimitRecord {
-    fn new(key: &str, limit: KeyLimit) -> Self {
-        Self {
-            key: key.to_owned(),
-            share: limit.share,
-            requests_per_second: limit.requests_per_second,
-        }
-    }
+/// The share is in percent of an ordinary key's share.
+fn limit_json(key: &str, limit: KeyLimit) -> impl Serialize {
+    object()
+        .with("key", key)
+        .with("share", limit.share)
+        .with("requests_per_second", limit.requests_per_second)
 }
 
 pub(super) async fn list(context: &Context, format: Format) -> Result<(), Failure> {
-    let limits = context.operator.key_limits().await?;
-    let limits = Vec::from_iter(limits.iter().map(|(key, limit)| LimitRecord::new(key, *limit)));
-    print_list(format, Named("limits", &limits), &|output| {
+    let limits = Vec::from_iter(context.operator.key_limits().await?);
+    let records = limits.iter().map(|(key, limit)| limit_json(key, *limit));
+    print_list(format, "limits", records, &|output| {
         if limits.is_empty() {
             return output.line("No key has a limit.");
         }
         let columns = Columns::of(&limits)
-            .names("key", |limit| &limit.key)
-            .numbers("share", |limit| format!("{}%", limit.share))
-            .numbers("requests/s", |limit| or_dash(limit.requests_per_second));
+            .names("key", |(key, _)| key)
+            .numbers("share", |(_, limit)| format!("{}%", limit.share))
+            .numbers("requests/s", |(_, limit)| or_dash(limit.requests_per_second));
         output.table(&columns.table())
     })
 }
@@ -73,11 +53,10 @@ pub(super) async fn change(context: &Context, args: KeyLimitChange) -> Result<()
             ));
         }
     }
-    let record = ChangeRecord {
-        old: LimitRecord::new(name, old),
-        new: LimitRecord::new(name, new),
-        changed: apply && old != new,
-    };
+    let record = object()
+        .with("old", limit_json(name, old))
+        .with("new", limit_json(name, new))
+        .with("changed", apply && old != new);
     print_json(args.applying.printing.output, &record)?;
     if old == new {
         context.say(&format!("key {name} already has {new}"));

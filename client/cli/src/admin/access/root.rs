@@ -5,111 +5,56 @@ use std::time::Duration;
 use gabion_client::procedures::root_rotation;
 use gabion_client::terminal::{Columns, Failure, Format};
 use gabion_protocol::keys::hex;
-use gabion_protocol::messages::master::{MasterRoots, OldKey, RootStatus};
-use gabion_protocol::text::{printable, rough_span};
+use gabion_protocol::messages::master::{MasterRoots, RootStatus};
+use gabion_protocol::text::printable;
 use serde::Serialize;
 
 use crate::admin::next_step;
 use crate::args::admin::root::{Root, RootRetire, RootRotate};
 use crate::context::Context;
-use crate::print::{print_json, print_record};
+use crate::print::{object, print_json, print_record};
+use crate::records::rough_ago;
 
-#[derive(Serialize)]
-struct StatusRecord {
-    /// The number of the oldest root key that has not been retired.
-    oldest: u32,
-    /// The number of the newest root key that a master holds.
-    newest: u32,
-    masters: Vec<MasterRecord>,
-    problems: Vec<String>,
-    /// The chunkservers whose key is not from the newest root key.
-    old_servers: Vec<String>,
-    /// The keys from an old root key that have been used within the last day.
-    old_keys: Vec<KeyRecord>,
+fn status_json(status: &RootStatus) -> impl Serialize {
+    let keys = status.old_keys.iter().map(|key| {
+        object()
+            .with("name", &key.identity.id)
+            .with("role", key.identity.role)
+            .with("seconds_ago", key.ago_ms / 1000)
+            .with("address", &key.address)
+            .with("new_key_used", key.has_new_key)
+    });
+    object()
+        .with("oldest", status.oldest)
+        .with("newest", status.newest)
+        .list("masters", status.masters.iter().map(master_json))
+        .with("problems", &status.problems)
+        .with("old_servers", &status.old_servers)
+        .list("old_keys", keys)
 }
 
-#[derive(Serialize)]
-struct MasterRecord {
-    name: String,
-    /// `None` if the master did not respond.
-    roots: Option<Vec<RootRecord>>,
+/// The field `roots` is `null` if the master did not respond.
+fn master_json(master: &MasterRoots) -> impl Serialize {
+    let roots = master.held.as_ref().ok().map(|held| {
+        Vec::from_iter(held.roots.iter().map(|root| {
+            object()
+                .with("number", root.number)
+                .with("fingerprint", hex(&root.fingerprint))
+                .with("retired", root.number < held.oldest)
+        }))
+    });
+    object().with("name", format!("m{}", master.id)).with("roots", roots)
 }
 
-#[derive(Serialize)]
-struct RootRecord {
-    number: u32,
-    fingerprint: String,
-    retired: bool,
-}
-
-#[derive(Serialize)]
-struct KeyRecord {
-    name: String,
-    role: String,
-    seconds_ago: u64,
-    address: String,
-    new_key_used: bool,
-}
-
-#[derive(Serialize)]
-struct RetireRecord {
-    /// Whether this run retired a root key.
-    changed: bool,
-    #[serde(flatten)]
-    status: StatusRecord,
-}
-
-impl From<MasterRoots> for MasterRecord {
-    fn from(master: MasterRoots) -> Self {
-        let roots = master.held.ok().map(|held| {
-            let records = held.roots.iter().map(|root| RootRecord {
-                number: root.number,
-                fingerprint: hex(&root.fingerprint),
-                retired: root.number < held.oldest,
-            });
-            records.collect()
-        });
-        let name = format!("m{}", master.id);
-        Self { name, roots }
-    }
-}
-
-impl From<OldKey> for KeyRecord {
-    fn from(key: OldKey) -> Self {
-        Self {
-            name: key.identity.id,
-            role: key.identity.role.to_string(),
-            seconds_ago: key.ago_ms / 1000,
-            address: key.address,
-            new_key_used: key.has_new_key,
-        }
-    }
-}
-
-impl From<RootStatus> for StatusRecord {
-    fn from(status: RootStatus) -> Self {
-        Self {
-            oldest: status.oldest,
-            newest: status.newest,
-            masters: status.masters.into_iter().map(Into::into).collect(),
-            problems: status.problems,
-            old_servers: status.old_servers,
-            old_keys: status.old_keys.into_iter().map(Into::into).collect(),
-        }
-    }
-}
-
-impl MasterRecord {
-    fn describe_roots(&self) -> String {
-        let describe = |root: &RootRecord| match root.retired {
-            true => format!("{} (retired)", root.number),
-            false => format!("{} ({})", root.number, root.fingerprint),
-        };
-        match &self.roots {
-            Some(roots) => Vec::from_iter(roots.iter().map(describe)).join(", "),
-            None => "unknown".to_owned(),
-        }
-    }
+fn describe_roots(master: &MasterRoots) -> String {
+    let Ok(held) = &master.held else {
+        return "unknown".to_owned();
+    };
+    let roots = held.roots.iter().map(|root| match root.number < held.oldest {
+        true => format!("{} (retired)", root.number),
+        false => format!("{} ({})", root.number, hex(&root.fingerprint)),
+    });
+    Vec::from_iter(roots).join(", ")
 }
 
 pub(crate) async fn run(context: &Context, command: Root) -> Result<(), Failure> {
@@ -127,22 +72,22 @@ async fn rotate(context: &Context, args: RootRotate) -> Result<(), Failure> {
 }
 
 async fn status(context: &Context, format: Format) -> Result<(), Failure> {
-    let record = StatusRecord::from(context.operator.root_status().await?);
-    let StatusRecord { oldest, newest, .. } = record;
-    print_record(format, &record, &|output| {
+    let status = context.operator.root_status().await?;
+    let RootStatus { oldest, newest, .. } = status;
+    print_record(format, &status_json(&status), &|output| {
         output.line(&match oldest == newest {
             true => format!("Only keys from root key {newest} are accepted."),
             false => format!("Root key {oldest} is being replaced by root key {newest}, and has not been retired yet."),
         })?;
-        let masters = Columns::of(&record.masters)
-            .names("master", |master| &master.name)
-            .words("root keys", MasterRecord::describe_roots);
+        let masters = Columns::of(&status.masters)
+            .words("master", |master| format!("m{}", master.id))
+            .words("root keys", describe_roots);
         output.table(&masters.table())?;
-        for problem in &record.problems {
+        for problem in &status.problems {
             output.line(&format!("Problem: {}", printable(problem)))?;
         }
-        if !record.old_servers.is_empty() {
-            let names = record.old_servers.join(", ");
+        if !status.old_servers.is_empty() {
+            let names = status.old_servers.join(", ");
             output.line(&format!(
                 "These chunkservers still have old keys: {}",
                 printable(&names)
@@ -150,30 +95,26 @@ async fn status(context: &Context, format: Format) -> Result<(), Failure> {
         } else if oldest != newest {
             output.line("All chunkservers have new keys.")?;
         }
-        if record.old_keys.is_empty() {
+        if status.old_keys.is_empty() {
             return Ok(());
         }
         output.line("These old keys have been used within the last day:")?;
-        let keys = Columns::of(&record.old_keys)
-            .names("key", |key| &key.name)
-            .words("role", |key| key.role.clone())
-            .words("old key used", |key| {
-                format!("{} ago", rough_span(Duration::from_secs(key.seconds_ago)))
-            })
+        let keys = Columns::of(&status.old_keys)
+            .names("key", |key| &key.identity.id)
+            .words("role", |key| key.identity.role)
+            .words("old key used", |key| rough_ago(key.ago_ms))
             .names("from", |key| &key.address)
-            .words("new key used", |key| {
-                if key.new_key_used { "yes" } else { "no" }.to_owned()
-            });
+            .words("new key used", |key| if key.has_new_key { "yes" } else { "no" });
         output.table(&keys.table())
     })
 }
 
 async fn retire(context: &Context, RootRetire { force, applying }: RootRetire) -> Result<(), Failure> {
     let before = context.operator.root_status().await?;
-    let status = StatusRecord::from(context.operator.retire_old_roots(force, applying.apply).await?);
+    let status = context.operator.retire_old_roots(force, applying.apply).await?;
     let (old, new) = (before.oldest, status.newest);
     let changed = status.oldest > old;
-    let record = RetireRecord { changed, status };
+    let record = object().with("changed", changed).and(status_json(&status));
     print_json(applying.printing.output, &record)?;
     if old == new {
         context.say(&format!(
@@ -194,16 +135,11 @@ async fn retire(context: &Context, RootRetire { force, applying }: RootRetire) -
     if old != new && !changed {
         return context.not_applied();
     }
-    for master in record
-        .status
-        .masters
-        .iter()
-        .filter(|master| new > 1 && master.roots.is_none())
-    {
+    for master in status.masters.iter().filter(|master| new > 1 && master.held.is_err()) {
         context.say(&format!(
-            "warning: {} did not respond, so it may accept the old root key until it reaches another master; remove \
+            "warning: m{} did not respond, so it may accept the old root key until it reaches another master; remove \
              previous_key_file from its configuration",
-            master.name
+            master.id
         ));
     }
     Ok(())

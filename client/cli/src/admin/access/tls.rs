@@ -1,55 +1,13 @@
 //! `gabion admin tls`: shows and changes which connections of the cluster are encrypted.
 
-use std::time::Duration;
-
 use gabion_client::terminal::{Columns, Failure, Format};
-use gabion_protocol::messages::master::PlainKey;
-use gabion_protocol::text::rough_span;
 use gabion_protocol::tls::TlsMode;
-use serde::Serialize;
 
 use crate::args::admin::access::Applying;
 use crate::args::admin::tls::Tls;
 use crate::context::Context;
-use crate::print::{print_json, print_record};
-
-#[derive(Serialize)]
-struct StatusRecord {
-    mode: TlsMode,
-    /// The chunkservers whose release does not support TLS.
-    old_servers: Vec<String>,
-    /// The keys that have connected without TLS within the last day.
-    plain_keys: Vec<KeyRecord>,
-}
-
-#[derive(Serialize)]
-struct KeyRecord {
-    name: String,
-    role: String,
-    seconds_ago: u64,
-    address: String,
-    level: u32,
-}
-
-#[derive(Serialize)]
-struct ChangeRecord {
-    old: TlsMode,
-    new: TlsMode,
-    /// Whether this run changed the mode.
-    changed: bool,
-}
-
-impl From<PlainKey> for KeyRecord {
-    fn from(key: PlainKey) -> Self {
-        Self {
-            name: key.identity.id,
-            role: key.identity.role.to_string(),
-            seconds_ago: key.ago_ms / 1000,
-            address: key.address,
-            level: key.level,
-        }
-    }
-}
+use crate::print::{object, print_json, print_record};
+use crate::records::rough_ago;
 
 pub(crate) async fn run(context: &Context, command: Tls) -> Result<(), Failure> {
     match command {
@@ -70,25 +28,30 @@ fn meaning(mode: TlsMode) -> &'static str {
 
 async fn status(context: &Context, format: Format) -> Result<(), Failure> {
     let status = context.operator.tls_status().await?;
-    let record = StatusRecord {
-        mode: status.mode,
-        old_servers: status.old_servers,
-        plain_keys: status.plain_keys.into_iter().map(Into::into).collect(),
-    };
+    let keys = status.plain_keys.iter().map(|key| {
+        object()
+            .with("name", &key.identity.id)
+            .with("role", key.identity.role)
+            .with("seconds_ago", key.ago_ms / 1000)
+            .with("address", &key.address)
+            .with("level", key.level)
+    });
+    let record = object()
+        .with("mode", status.mode)
+        .with("old_servers", &status.old_servers)
+        .list("plain_keys", keys);
     print_record(format, &record, &|output| {
-        output.line(&format!("TLS mode: {} ({})", record.mode, meaning(record.mode)))?;
-        if record.plain_keys.is_empty() {
+        output.line(&format!("TLS mode: {} ({})", status.mode, meaning(status.mode)))?;
+        if status.plain_keys.is_empty() {
             return output.line("No key is recorded as having connected without TLS within the last day.");
         }
         output.line("These keys have connected without TLS within the last day:")?;
-        let columns = Columns::of(&record.plain_keys)
-            .names("key", |key| &key.name)
-            .words("role", |key| key.role.clone())
-            .words("without TLS", |key| {
-                format!("{} ago", rough_span(Duration::from_secs(key.seconds_ago)))
-            })
+        let columns = Columns::of(&status.plain_keys)
+            .names("key", |key| &key.identity.id)
+            .words("role", |key| key.identity.role)
+            .words("without TLS", |key| rough_ago(key.ago_ms))
             .names("address", |key| &key.address)
-            .words("level", |key| key.level.to_string());
+            .words("level", |key| key.level);
         output.table(&columns.table())
     })
 }
@@ -96,7 +59,8 @@ async fn status(context: &Context, format: Format) -> Result<(), Failure> {
 async fn change(context: &Context, new: TlsMode, force: bool, args: Applying) -> Result<(), Failure> {
     let old = context.operator.set_tls_mode(new, force, args.apply).await?.mode;
     let changed = old != new && args.apply;
-    print_json(args.printing.output, &ChangeRecord { old, new, changed })?;
+    let record = object().with("old", old).with("new", new).with("changed", changed);
+    print_json(args.printing.output, &record)?;
     if old == new {
         context.say(&format!("nothing to change: the TLS mode is already {new}"));
         return Ok(());

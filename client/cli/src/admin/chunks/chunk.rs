@@ -4,76 +4,45 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use gabion_client::terminal::{Columns, Failure, Format, Output, Table, text};
-use gabion_protocol::ChunkId;
 use gabion_protocol::messages::master::{
-    ChunkProblem, ChunkReport, ChunkState, Health, ReplicaRepairState, ReplicaReport, ReplicaState, UnhealthyChunk,
+    ChunkProblem, ChunkReport, ChunkState, Health, MissingFile, ReplicaRepairState, ReplicaReport, ReplicaState,
+    StripeInfo, UnhealthyChunk,
 };
+use gabion_protocol::{ChunkId, ServerId};
 use serde::Serialize;
 
-use super::missing_files::{self, MissingRecord};
-use super::stripe::StripeRecord;
+use super::missing_files::{self, file_json};
+use super::stripe::{self, stripe_json};
 use crate::args::{ChunkList, ChunkRepair, ChunkShow};
 use crate::context::Context;
-use crate::print::{Named, print_list, print_text};
-use crate::records::health_name;
+use crate::print::{object, print_list, print_text};
+use crate::records::{crc32, health_name};
 
 /// Longest wait for the result of a repair.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time between two queries during that wait.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
-/// An unhealthy chunk, as JSON.
-#[derive(Debug, Serialize)]
-struct ChunkRecord {
-    id: String,
-    bytes: u64,
-    crc32: String,
-    wanted: u8,
-    /// Chunkservers that answer and have a good replica.
-    reachable: Vec<u32>,
-    /// Chunkservers of all live replicas.
-    live: Vec<u32>,
-    /// Chunkservers that are making a replica.
-    copying: Vec<u32>,
-    damaged: Vec<DamageRecord>,
+fn chunk_json(chunk: &UnhealthyChunk) -> impl Serialize {
+    let damaged = chunk
+        .damaged
+        .iter()
+        .map(|(server, what)| object().with("server", server).with("what", what));
+    object()
+        .with("id", chunk.info.chunk.to_string())
+        .with("bytes", chunk.info.length)
+        .with("crc32", crc32(chunk.info.crc))
+        .with("wanted", chunk.info.wanted)
+        .with("reachable", &chunk.reachable)
+        .with("live", holders(chunk, ReplicaState::Live))
+        .with("copying", holders(chunk, ReplicaState::Copying))
+        .list("damaged", damaged)
 }
 
-#[derive(Debug, Serialize)]
-struct DamageRecord {
-    server: u32,
-    what: String,
-}
-
-impl ChunkRecord {
-    fn new(chunk: &UnhealthyChunk) -> Self {
-        let in_state = |wanted: ReplicaState| {
-            let replicas = chunk.info.replicas.iter().filter(|(_, _, state)| *state == wanted);
-            replicas.map(|(server, _, _)| server.0).collect()
-        };
-        let damage = |(server, what): &(gabion_protocol::ServerId, String)| DamageRecord {
-            server: server.0,
-            what: what.clone(),
-        };
-        Self {
-            id: chunk.info.chunk.to_string(),
-            bytes: chunk.info.length,
-            crc32: format!("{:08x}", chunk.info.crc),
-            wanted: chunk.info.wanted,
-            reachable: chunk.reachable.iter().map(|server| server.0).collect(),
-            live: in_state(ReplicaState::Live),
-            copying: in_state(ReplicaState::Copying),
-            damaged: chunk.damaged.iter().map(damage).collect(),
-        }
-    }
-}
-
-/// The result of `chunk list`, as JSON.
-#[derive(Serialize)]
-struct ListRecord {
-    chunks: Vec<ChunkRecord>,
-    /// The files that lack a chunk. They are listed only with the missing chunks.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    files: Option<Vec<MissingRecord>>,
+/// Returns the chunkservers whose replica of `chunk` is in the `wanted` state.
+fn holders(chunk: &UnhealthyChunk, wanted: ReplicaState) -> Vec<ServerId> {
+    let replicas = chunk.info.replicas.iter().filter(|(_, _, state)| *state == wanted);
+    replicas.map(|(server, _, _)| *server).collect()
 }
 
 pub(crate) async fn list(context: &Context, list: ChunkList) -> Result<(), Failure> {
@@ -85,10 +54,10 @@ pub(crate) async fn list(context: &Context, list: ChunkList) -> Result<(), Failu
     loop {
         let page;
         (page, after) = context.operator.unhealthy_chunks(list.state, after).await?;
-        for chunk in page.iter().map(ChunkRecord::new) {
+        for chunk in page {
             match format {
                 // There may be millions, so they are not collected.
-                Format::Jsonl => output.object(format, &chunk)?,
+                Format::Jsonl => output.object(format, &chunk_json(&chunk))?,
                 Format::Json | Format::Table => chunks.push(chunk),
             }
         }
@@ -106,13 +75,13 @@ pub(crate) async fn list(context: &Context, list: ChunkList) -> Result<(), Failu
         _ => None,
     };
     if format == Format::Json {
-        output.object(format, &ListRecord { chunks, files })?;
+        let files = files.as_ref().map(|files| Vec::from_iter(files.iter().map(file_json)));
+        let chunks = chunks.iter().map(chunk_json);
+        output.object(format, &object().list("chunks", chunks).optional("files", files))?;
         return output.flush();
     }
     let servers = context.operator.status().await?.servers;
-    let names = servers
-        .into_iter()
-        .map(|server| (server.info.server.0, server.info.name));
+    let names = servers.into_iter().map(|server| (server.info.server, server.info.name));
     output.table(&table(&chunks, &names.collect(), list.printing.bytes))?;
     if let Some(files) = files.filter(|_| !chunks.is_empty()) {
         output.line("\nAffected files (listed once their chunkservers are lost, not while they are only suspect):")?;
@@ -123,7 +92,7 @@ pub(crate) async fn list(context: &Context, list: ChunkList) -> Result<(), Failu
 
 /// Returns the files that lack a chunk. Chunks can also be listed with a client key, but files cannot, so
 /// that is only a warning.
-async fn affected_files(context: &Context) -> Result<Option<Vec<MissingRecord>>, Failure> {
+async fn affected_files(context: &Context) -> Result<Option<Vec<MissingFile>>, Failure> {
     match missing_files::find(context).await {
         Err(failure) if !failure.is_interrupt() => {
             context.say(&format!("warning: {}", failure.line()));
@@ -141,151 +110,117 @@ async fn list_files(context: &Context, list: &ChunkList) -> Result<(), Failure> 
         ));
     }
     let files = missing_files::find(context).await?;
-    print_list(list.printing.output, Named("files", &files), &|output| {
+    print_list(list.printing.output, "files", files.iter().map(file_json), &|output| {
         missing_files::print(output, Format::Table, &files)
     })
 }
 
-fn table(chunks: &[ChunkRecord], names: &BTreeMap<u32, String>, exact: bool) -> Table {
-    let damaged = |chunk: &ChunkRecord| chunk.damaged.iter().map(|damage| damage.server).collect::<Vec<_>>();
+fn table(chunks: &[UnhealthyChunk], names: &BTreeMap<ServerId, String>, exact: bool) -> Table {
+    let damaged = |chunk: &UnhealthyChunk| Vec::from_iter(chunk.damaged.iter().map(|(server, _)| *server));
+    let copying = |chunk| holders(chunk, ReplicaState::Copying);
     Columns::of(chunks)
-        .words("chunk", |chunk| &chunk.id)
-        .sizes("size", exact, |chunk| chunk.bytes)
-        .numbers("wanted", |chunk| chunk.wanted)
+        .words("chunk", |chunk| chunk.info.chunk)
+        .sizes("size", exact, |chunk| chunk.info.length)
+        .numbers("wanted", |chunk| chunk.info.wanted)
         .words("reachable on", |chunk| servers(&chunk.reachable, names))
-        .words("being made on", |chunk| servers(&chunk.copying, names))
+        .words("being made on", |chunk| servers(&copying(chunk), names))
         .words("damaged on", |chunk| servers(&damaged(chunk), names))
         .table()
 }
 
 /// Returns the names of the chunkservers with these numbers. One that was removed meanwhile is shown by its number.
-fn servers(numbers: &[u32], names: &BTreeMap<u32, String>) -> String {
+fn servers(numbers: &[ServerId], names: &BTreeMap<ServerId, String>) -> String {
     if numbers.is_empty() {
         return "-".to_owned();
     }
-    let name = |number: &u32| match names.get(number) {
+    let name = |number: &ServerId| match names.get(number) {
         Some(name) => text::printable(name).into_owned(),
         None => format!("#{number}"),
     };
     numbers.iter().map(name).collect::<Vec<_>>().join(" ")
 }
 
-/// A chunk with all its replicas, as JSON.
-#[derive(Debug, Serialize)]
-struct ReportRecord {
-    id: String,
-    /// `open`, `sealed`, or `garbage`.
-    phase: &'static str,
-    generation: u32,
-    bytes: u64,
-    crc32: String,
-    references: u64,
-    wanted: u8,
-    /// Number of replicas that count: those that are present and not reported as damaged.
-    present: usize,
-    owner: u64,
-    owner_path: Option<String>,
-    copies: Vec<ReplicaRecord>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    stripe: Option<StripeRecord>,
+fn report_json(report: &ChunkReport, stripe: Option<&StripeInfo>) -> impl Serialize {
+    let copies = report.copies.iter().map(|copy| {
+        let (what, is_confirmed) = copy.damage_report.clone().unzip();
+        object()
+            .with("server", copy.server)
+            .with("server_name", &copy.name)
+            .with("health", health_name(copy.health))
+            .with("replica", replica_number(report, copy))
+            .with("counts", repair_state_name(copy.repair_state))
+            .with("said", what)
+            .with("confirmed", is_confirmed.unwrap_or(false))
+    });
+    object()
+        .with("id", report.info.chunk.to_string())
+        .with("phase", phase_name(report.info.state))
+        .with("generation", report.info.generation.0)
+        .with("bytes", report.info.length)
+        .with("crc32", crc32(report.info.crc))
+        .with("references", report.info.references)
+        .with("wanted", report.info.wanted)
+        .with("present", present(report))
+        .with("owner", report.owner.0)
+        .with("owner_path", &report.owner_path)
+        .list("copies", copies)
+        .optional("stripe", stripe.map(stripe_json))
 }
 
-#[derive(Debug, Serialize)]
-struct ReplicaRecord {
-    server: u32,
-    server_name: String,
-    health: &'static str,
-    replica: u64,
-    /// `present`, `expected`, `leaving`, `gone`, `damaged`, `copying`, or `dropping`.
-    counts: &'static str,
-    /// The damage that was reported, if any.
-    said: Option<String>,
-    /// Whether the replica's own chunkserver has confirmed the damage.
-    confirmed: bool,
+fn replica_number(report: &ChunkReport, copy: &ReplicaReport) -> u64 {
+    let row = report.info.replicas.iter().find(|(server, ..)| *server == copy.server);
+    row.map_or(0, |(_, number, _)| number.0)
 }
 
-impl ReportRecord {
-    fn new(report: &ChunkReport) -> Self {
-        let ChunkReport { info, copies, .. } = report;
-        let number = |copy: &ReplicaReport| {
-            let mut rows = info.replicas.iter();
-            rows.find(|(server, ..)| *server == copy.server)
-                .map_or(0, |(_, number, _)| number.0)
-        };
-        let record = |copy: &ReplicaReport| ReplicaRecord {
-            server: copy.server.0,
-            server_name: copy.name.clone(),
-            health: health_name(copy.health),
-            replica: number(copy),
-            counts: match copy.repair_state {
-                ReplicaRepairState::Present => "present",
-                ReplicaRepairState::Expected => "expected",
-                ReplicaRepairState::Leaving => "leaving",
-                ReplicaRepairState::Gone => "gone",
-                ReplicaRepairState::Damaged => "damaged",
-                ReplicaRepairState::Copying => "copying",
-                ReplicaRepairState::Dropping => "dropping",
-            },
-            said: copy.damage_report.as_ref().map(|(what, _)| what.clone()),
-            confirmed: copy.damage_report.as_ref().is_some_and(|(_, confirmed)| *confirmed),
-        };
-        Self {
-            id: info.chunk.to_string(),
-            phase: match info.state {
-                ChunkState::Open => "open",
-                ChunkState::Sealed => "sealed",
-                ChunkState::Garbage => "garbage",
-            },
-            generation: info.generation.0,
-            bytes: info.length,
-            crc32: format!("{:08x}", info.crc),
-            references: info.references,
-            wanted: info.wanted,
-            present: present(report),
-            owner: report.owner.0,
-            owner_path: report.owner_path.clone(),
-            copies: copies.iter().map(record).collect(),
-            stripe: None,
-        }
+fn repair_state_name(state: ReplicaRepairState) -> &'static str {
+    match state {
+        ReplicaRepairState::Present => "present",
+        ReplicaRepairState::Expected => "expected",
+        ReplicaRepairState::Leaving => "leaving",
+        ReplicaRepairState::Gone => "gone",
+        ReplicaRepairState::Damaged => "damaged",
+        ReplicaRepairState::Copying => "copying",
+        ReplicaRepairState::Dropping => "dropping",
     }
+}
 
-    fn render(&self, exact: bool) -> String {
-        let owner = match &self.owner_path {
-            Some(path) => format!("{} (inode {})", text::printable(path), self.owner),
-            None => format!(
-                "inode {} (no path: the file was deleted or is still being uploaded)",
-                self.owner
-            ),
-        };
-        format!(
-            "chunk     {}, {}, generation {}\nlength    {}, CRC {}\nreplicas  {} wanted, {} present\nnamed by  {}\nowner     \
-             {owner}\n\n{}{}",
-            self.id,
-            self.phase,
-            self.generation,
-            text::size_or_bytes(self.bytes, exact),
-            self.crc32,
-            self.wanted,
-            self.present,
-            text::count(self.references, "extent"),
-            self.table(),
-            self.stripe.as_ref().map(StripeRecord::render).unwrap_or_default()
-        )
+fn phase_name(state: ChunkState) -> &'static str {
+    match state {
+        ChunkState::Open => "open",
+        ChunkState::Sealed => "sealed",
+        ChunkState::Garbage => "garbage",
     }
+}
 
-    fn table(&self) -> Table {
-        Columns::of(&self.copies)
-            .names("server", |copy| &copy.server_name)
-            .words("health", |copy| copy.health)
-            .words("replica", |copy| copy.counts)
-            .numbers("number", |copy| copy.replica)
-            .words("damage report", |copy| match (&copy.said, copy.confirmed) {
-                (Some(what), true) => text::printable(what).into_owned(),
-                (Some(what), false) => format!("{} (not confirmed)", text::printable(what)),
-                (None, _) => "-".to_owned(),
-            })
-            .table()
-    }
+fn render(report: &ChunkReport, exact: bool) -> String {
+    let (info, inode) = (&report.info, report.owner.0);
+    let owner = match &report.owner_path {
+        Some(path) => format!("{} (inode {inode})", text::printable(path)),
+        None => format!("inode {inode} (no path: the file was deleted or is still being uploaded)"),
+    };
+    let table = Columns::of(&report.copies)
+        .names("server", |copy| &copy.name)
+        .words("health", |copy| health_name(copy.health))
+        .words("replica", |copy| repair_state_name(copy.repair_state))
+        .numbers("number", |copy| replica_number(report, copy))
+        .words("damage report", |copy| match &copy.damage_report {
+            Some((what, true)) => text::printable(what).into_owned(),
+            Some((what, false)) => format!("{} (not confirmed)", text::printable(what)),
+            None => "-".to_owned(),
+        })
+        .table();
+    format!(
+        "chunk     {}, {}, generation {}\nlength    {}, CRC {}\nreplicas  {} wanted, {} present\nnamed by  {}\nowner     \
+         {owner}\n\n{table}",
+        info.chunk,
+        phase_name(info.state),
+        info.generation.0,
+        text::size_or_bytes(info.length, exact),
+        crc32(info.crc),
+        info.wanted,
+        present(report),
+        text::count(info.references, "extent"),
+    )
 }
 
 /// Returns the number of replicas that are present and not reported as damaged.
@@ -298,18 +233,12 @@ fn present(report: &ChunkReport) -> usize {
 pub(crate) async fn show(context: &Context, arguments: ChunkShow) -> Result<(), Failure> {
     let report = context.operator.inspect_chunk(arguments.chunk).await?;
     let stripe = context.operator.stripe(arguments.chunk).await?;
-    let mut record = ReportRecord::new(&report);
-    record.stripe = stripe.as_ref().map(StripeRecord::new);
+    let shown = render(&report, arguments.printing.bytes) + &stripe.as_ref().map(stripe::render).unwrap_or_default();
     print_text(
         arguments.printing.output,
-        &record,
-        &record.render(arguments.printing.bytes),
+        &report_json(&report, stripe.as_ref()),
+        &shown,
     )
-}
-
-fn print(report: &ChunkReport, format: Format) -> Result<(), Failure> {
-    let record = ReportRecord::new(report);
-    print_text(format, &record, &record.render(false))
 }
 
 pub(crate) async fn repair(context: &Context, arguments: ChunkRepair) -> Result<(), Failure> {
@@ -326,12 +255,12 @@ pub(crate) async fn repair(context: &Context, arguments: ChunkRepair) -> Result<
         }
     ));
     if !arguments.applying.apply {
-        print(&report, format)?;
+        print_text(format, &report_json(&report, None), &render(&report, false))?;
         return context.not_applied();
     }
     context.operator.repair_chunk(chunk).await?;
     let report = wait(context, chunk).await?;
-    print(&report, format)?;
+    print_text(format, &report_json(&report, None), &render(&report, false))?;
     let (present, wanted) = (present(&report), usize::from(report.info.wanted));
     if present >= wanted {
         context.say(&format!(
@@ -422,17 +351,14 @@ mod tests {
             reachable: vec![ServerId(1)],
             damaged: vec![(ServerId(2), "block 3".to_owned())],
         };
-        let record = ChunkRecord::new(&chunk);
+
         let expected = "\
 CHUNK     SIZE  WANTED  REACHABLE ON  BEING MADE ON  DAMAGED ON
 0-0-0  1.0 MiB       3  c3            #4             c1
 ";
-        let names = BTreeMap::from([(1, "c3".to_owned()), (2, "c1".to_owned())]);
-        assert_eq!(
-            table(std::slice::from_ref(&record), &names, false).to_string(),
-            expected
-        );
-        let json = serde_json::to_value(&record).unwrap();
+        let names = BTreeMap::from([(ServerId(1), "c3".to_owned()), (ServerId(2), "c1".to_owned())]);
+        assert_eq!(table(std::slice::from_ref(&chunk), &names, false).to_string(), expected);
+        let json = serde_json::to_value(chunk_json(&chunk)).unwrap();
         assert_eq!((&json["id"], &json["live"][1]), (&"0-0-0".into(), &2.into()));
         assert_eq!(json["damaged"][0]["what"], "block 3");
     }
@@ -478,11 +404,11 @@ c1      alive   present       7  -
 c2      alive   present       7  block 3 (not confirmed)
 c4      alive   damaged       7  gone
 ";
-        assert_eq!(ReportRecord::new(&report).render(false), expected);
+        assert_eq!(render(&report, false), expected);
         assert!(!is_settled(&report), "c2 has not read its replica yet");
         report.copies[1].health = Health::Lost;
         assert!(is_settled(&report), "nobody waits for the dead");
-        let json = serde_json::to_value(ReportRecord::new(&report)).unwrap();
+        let json = serde_json::to_value(report_json(&report, None)).unwrap();
         assert_eq!(
             (&json["present"], &json["copies"][2]["confirmed"]),
             (&1.into(), &true.into())

@@ -7,7 +7,7 @@ use gabion_client::terminal::failure::PARTIAL;
 use gabion_client::terminal::{Columns, Failure, Table, ago, or_dash, text};
 use gabion_client::{Error, Operator, Walk};
 use gabion_protocol::messages::data::ReplicaCheck;
-use gabion_protocol::messages::master::{Extent, Replica, ScrubPass, ServerInfo, ServerScrub};
+use gabion_protocol::messages::master::{Extent, Replica, ServerInfo, ServerScrub};
 use gabion_protocol::output::note;
 use gabion_protocol::{ErrorCode, FsPath, ServerId, StateTime};
 use serde::Serialize;
@@ -15,7 +15,7 @@ use serde::Serialize;
 use crate::admin::servers::lookup::find_server;
 use crate::args::{PrintingSizes, ScrubStart};
 use crate::context::Context;
-use crate::print::print_table;
+use crate::print::{object, print_table, to_value};
 
 pub(crate) async fn start(context: &Context, arguments: ScrubStart) -> Result<(), Failure> {
     if let Some(path) = &arguments.path {
@@ -157,107 +157,84 @@ async fn check_replica(operator: &Operator, extent: &Extent, replica: &Replica) 
     Ok(Some(what))
 }
 
-#[derive(Serialize)]
-pub(crate) struct StatusRecord {
-    state_time_ms: u64,
-    servers: Vec<ServerRecord>,
+/// All times are in state time.
+fn status_json(servers: &[ServerScrub], now: StateTime) -> impl Serialize {
+    object()
+        .with("state_time_ms", now.0)
+        .list("servers", servers.iter().map(server_json))
 }
 
-#[derive(Serialize)]
-struct ServerRecord {
-    id: u32,
-    name: String,
-    /// `waiting`, `asked`, `regular`, `idle` or `unknown`.
-    state: &'static str,
-    report_age_ms: Option<u64>,
-    /// In state time, like all times here.
-    started_ms: Option<u64>,
-    bytes_done: u64,
-    bytes_total: u64,
-    copies_done: u64,
-    damaged: u64,
-    gave_way: u64,
-    last: Option<PassRecord>,
+fn server_json(server: &ServerScrub) -> impl Serialize {
+    let last = server.progress.last.map(|last| {
+        object()
+            .with("started_ms", last.started.0)
+            .with("ended_ms", last.ended.0)
+            .with("bytes", last.bytes)
+            .with("copies", last.chunks)
+            .with("damaged", last.damaged)
+    });
+    object()
+        .with("id", server.server)
+        .with("name", &server.name)
+        .with("state", state(server))
+        .with("report_age_ms", server.age_ms)
+        .with("started_ms", server.progress.started.map(|at| at.0))
+        .with("bytes_done", server.progress.bytes_done)
+        .with("bytes_total", server.progress.bytes_total)
+        .with("copies_done", server.progress.chunks_done)
+        .with("damaged", server.progress.damaged)
+        .with("gave_way", server.progress.yields)
+        .with("last", last)
 }
 
-#[derive(Clone, Copy, Serialize)]
-struct PassRecord {
-    started_ms: u64,
-    ended_ms: u64,
-    bytes: u64,
-    copies: u64,
-    damaged: u64,
-}
-
-impl ServerRecord {
-    fn new(server: &ServerScrub) -> Self {
-        let told = server.progress;
-        let pass = |last: ScrubPass| PassRecord {
-            started_ms: last.started.0,
-            ended_ms: last.ended.0,
-            bytes: last.bytes,
-            copies: last.chunks,
-            damaged: last.damaged,
-        };
-        let state = match (server.age_ms, server.waiting, told.asked, told.running) {
-            (_, true, ..) => "waiting",
-            (None, ..) => "unknown",
-            (_, _, true, _) => "asked",
-            (_, _, _, true) => "regular",
-            (_, _, _, false) => "idle",
-        };
-        Self {
-            id: server.server.0,
-            name: server.name.clone(),
-            state,
-            report_age_ms: server.age_ms,
-            started_ms: told.started.map(|at| at.0),
-            bytes_done: told.bytes_done,
-            bytes_total: told.bytes_total,
-            copies_done: told.chunks_done,
-            damaged: told.damaged,
-            gave_way: told.yields,
-            last: told.last.map(pass),
-        }
+fn state(server: &ServerScrub) -> &'static str {
+    match server {
+        _ if server.waiting => "waiting",
+        _ if server.age_ms.is_none() => "unknown",
+        _ if server.progress.asked => "asked",
+        _ if server.progress.running => "regular",
+        _ => "idle",
     }
 }
 
-pub(crate) async fn record(context: &Context) -> Result<StatusRecord, Failure> {
+/// Returns what `gabion admin scrub status -o json` prints.
+pub(crate) async fn record(context: &Context) -> Result<serde_json::Value, Failure> {
     let now = context.operator.status().await?.now;
-    let servers = context.operator.scrub_status().await?;
-    Ok(StatusRecord {
-        state_time_ms: now.0,
-        servers: servers.iter().map(ServerRecord::new).collect(),
-    })
+    to_value(status_json(&context.operator.scrub_status().await?, now))
 }
 
 pub(crate) async fn status(context: &Context, printing: PrintingSizes) -> Result<(), Failure> {
-    let record = record(context).await?;
-    let now = StateTime(record.state_time_ms);
-    print_table(printing.output, &record, &table(&record, now, printing.bytes))
+    let now = context.operator.status().await?.now;
+    let servers = context.operator.scrub_status().await?;
+    print_table(
+        printing.output,
+        &status_json(&servers, now),
+        &table(&servers, now, printing.bytes),
+    )
 }
 
-fn table(record: &StatusRecord, now: StateTime, exact: bool) -> Table {
-    let since = |at: Option<u64>| ago(at.map(|at| now.0.saturating_sub(at)));
-    Columns::of(&record.servers)
+fn table(servers: &[ServerScrub], now: StateTime, exact: bool) -> Table {
+    let since = |at: Option<StateTime>| ago(at.map(|at| now.0.saturating_sub(at.0)));
+    let last = |server: &ServerScrub| server.progress.last;
+    Columns::of(servers)
         .names("server", |server| &server.name)
-        .words("pass", |server| server.state)
-        .numbers("began", |server| since(server.started_ms))
-        .sizes("read", exact, |server| server.bytes_done)
-        .sizes("of", exact, |server| server.bytes_total)
-        .numbers("damaged", |server| server.damaged)
-        .numbers("last pass", |server| since(server.last.map(|last| last.ended_ms)))
-        .numbers("damaged then", |server| or_dash(server.last.map(|last| last.damaged)))
+        .words("pass", state)
+        .numbers("began", |server| since(server.progress.started))
+        .sizes("read", exact, |server| server.progress.bytes_done)
+        .sizes("of", exact, |server| server.progress.bytes_total)
+        .numbers("damaged", |server| server.progress.damaged)
+        .numbers("last pass", |server| since(last(server).map(|last| last.ended)))
+        .numbers("damaged then", |server| or_dash(last(server).map(|last| last.damaged)))
         .table()
 }
 
 #[cfg(test)]
 mod tests {
-    use gabion_protocol::messages::master::{Health, Load, ScrubProgress};
+    use gabion_protocol::messages::master::{Health, Load, ScrubPass, ScrubProgress};
 
     use super::*;
 
-    fn scrubs() -> StatusRecord {
+    fn scrubs() -> [ServerScrub; 2] {
         let progress = ScrubProgress {
             started: Some(StateTime(60_000)),
             asked: true,
@@ -282,14 +259,10 @@ mod tests {
             age_ms,
             progress,
         };
-        let servers = [
+        [
             server(1, false, Some(10), progress),
             server(2, true, None, ScrubProgress::default()),
-        ];
-        StatusRecord {
-            state_time_ms: 90_000,
-            servers: servers.iter().map(ServerRecord::new).collect(),
-        }
+        ]
     }
 
     #[test]
@@ -305,7 +278,7 @@ c2      waiting       never      0 B     0 B        0          never            
     #[test]
     fn json_is_pinned() {
         let expected = r#"{"id":1,"name":"c1","state":"asked","report_age_ms":10,"started_ms":60000,"bytes_done":3145728,"bytes_total":12582912,"copies_done":3,"damaged":1,"gave_way":2,"last":{"started_ms":1000,"ended_ms":30000,"bytes":4,"copies":5,"damaged":6}}"#;
-        assert_eq!(serde_json::to_string(&scrubs().servers[0]).unwrap(), expected);
+        assert_eq!(serde_json::to_string(&server_json(&scrubs()[0])).unwrap(), expected);
     }
 
     #[test]

@@ -1,89 +1,77 @@
 //! `gabion admin raft`: the Raft group of the masters.
 
-use gabion_client::terminal::{Columns, Failure, Table, or_dash};
-use gabion_protocol::messages::master::{Overview, OverviewParts};
+use gabion_client::terminal::{Columns, Failure, or_dash};
+use gabion_protocol::messages::master::{MasterInfo, Overview, OverviewParts};
 use gabion_protocol::{ErrorCode, MasterId};
 use serde::Serialize;
 
-use crate::admin::watch::status::MasterRecord;
+use crate::admin::watch::status::{lag, log_json, master_json, role};
 use crate::args::{Printing, RaftAdd, RaftRemove, TransferLeader};
 use crate::context::Context;
-use crate::print::print_table;
-
-#[derive(Serialize)]
-pub(crate) struct RaftRecord {
-    leader: Option<u64>,
-    term: u64,
-    last_log: u64,
-    applied: u64,
-    snapshot: Option<u64>,
-    masters: Vec<RaftMember>,
-}
+use crate::print::{object, print_table, to_value};
 
 /// A master as the leader sees it, and as it describes itself.
-#[derive(Serialize)]
-struct RaftMember {
-    #[serde(flatten)]
-    seen_by_leader: MasterRecord,
-    answers: bool,
-    term: Option<u64>,
-    last_log: Option<u64>,
-    applied: Option<u64>,
-    snapshot: Option<u64>,
-    /// Why it does not answer.
-    error: Option<String>,
+struct Member {
+    info: MasterInfo,
+    own: Result<Overview, gabion_client::Error>,
 }
 
-pub(crate) async fn record(context: &Context) -> Result<RaftRecord, Failure> {
-    let status = context.operator.status().await?;
-    // All are asked at once: a silent master must not delay the others.
-    let asked = status.master_infos().map(|master| async {
-        let own = context.operator.status_of(master.id, OverviewParts::default()).await;
-        let error = own.as_ref().err().map(ToString::to_string);
-        let own = own.ok();
-        RaftMember {
-            seen_by_leader: MasterRecord::new(master, &status),
-            answers: own.is_some(),
-            term: own.as_ref().map(|own| own.term),
-            last_log: own.as_ref().map(|own| own.last_log),
-            applied: own.as_ref().map(|own| own.applied),
-            snapshot: own.and_then(|own| own.snapshot),
-            error,
-        }
+impl Member {
+    /// Returns a figure from the master's own answer.
+    fn figure(&self, read: fn(&Overview) -> Option<u64>) -> Option<u64> {
+        self.own.as_ref().ok().and_then(read)
+    }
+}
+
+/// Asks all masters at once, so that a silent one does not delay the others.
+async fn members(context: &Context, status: &Overview) -> Vec<Member> {
+    let asked = status.master_infos().map(async |info| Member {
+        info: info.clone(),
+        own: context.operator.status_of(info.id, OverviewParts::default()).await,
     });
-    Ok(RaftRecord {
-        leader: status.leader.map(|leader| leader.0),
-        term: status.term,
-        last_log: status.last_log,
-        applied: status.applied,
-        snapshot: status.snapshot,
-        masters: futures_util::future::join_all(asked).await,
-    })
+    futures_util::future::join_all(asked).await
+}
+
+fn group_json(status: &Overview, members: &[Member]) -> impl Serialize {
+    let masters = members.iter().map(|member| {
+        object()
+            .and(master_json(&member.info, status))
+            .with("answers", member.own.is_ok())
+            .with("term", member.figure(|own| Some(own.term)))
+            .with("last_log", member.figure(|own| Some(own.last_log)))
+            .with("applied", member.figure(|own| Some(own.applied)))
+            .with("snapshot", member.figure(|own| own.snapshot))
+            .with("error", member.own.as_ref().err().map(ToString::to_string))
+    });
+    object().and(log_json(status)).list("masters", masters)
+}
+
+/// Returns what `gabion admin raft status -o json` prints.
+pub(crate) async fn record(context: &Context) -> Result<serde_json::Value, Failure> {
+    let status = context.operator.status().await?;
+    to_value(group_json(&status, &members(context, &status).await))
 }
 
 pub(crate) async fn status(context: &Context, printing: Printing) -> Result<(), Failure> {
-    let record = record(context).await?;
-    print_table(printing.output, &record, &raft_table(&record))?;
-    for member in &record.masters {
-        if let Some(error) = &member.error {
-            context.say(&format!("m{} is not responding: {error}", member.seen_by_leader.id));
+    let status = context.operator.status().await?;
+    let members = members(context, &status).await;
+    let table = Columns::of(&members)
+        .words("master", |member| format!("m{}", member.info.id))
+        .words("role", |member| role(&member.info, &status))
+        .words("answers", |member| if member.own.is_ok() { "yes" } else { "no" })
+        .numbers("term", |member| or_dash(member.figure(|own| Some(own.term))))
+        .numbers("log", |member| or_dash(member.figure(|own| Some(own.last_log))))
+        .numbers("applied", |member| or_dash(member.figure(|own| Some(own.applied))))
+        .numbers("snapshot", |member| or_dash(member.figure(|own| own.snapshot)))
+        .numbers("lag", |member| or_dash(lag(&member.info, &status)))
+        .names("masters", |member| &member.info.raft_address);
+    print_table(printing.output, &group_json(&status, &members), &table.table())?;
+    for member in &members {
+        if let Err(error) = &member.own {
+            context.say(&format!("m{} is not responding: {error}", member.info.id));
         }
     }
     Ok(())
-}
-
-fn raft_table(record: &RaftRecord) -> Table {
-    Columns::of(&record.masters)
-        .words("master", |member| format!("m{}", member.seen_by_leader.id))
-        .words("role", |member| member.seen_by_leader.role)
-        .words("answers", |member| if member.answers { "yes" } else { "no" })
-        .numbers("term", |member| or_dash(member.term))
-        .numbers("log", |member| or_dash(member.last_log))
-        .numbers("applied", |member| or_dash(member.applied))
-        .numbers("snapshot", |member| or_dash(member.snapshot))
-        .numbers("lag", |member| or_dash(member.seen_by_leader.lag))
-        .names("masters", |member| &member.seen_by_leader.raft_address)
-        .table()
 }
 
 pub(crate) async fn add(context: &Context, add: RaftAdd) -> Result<(), Failure> {
@@ -175,7 +163,7 @@ pub(crate) async fn snapshot(context: &Context) -> Result<(), Failure> {
 
 #[cfg(test)]
 mod tests {
-    use gabion_protocol::messages::master::{MasterInfo, Status};
+    use gabion_protocol::messages::master::Status;
     use gabion_protocol::{ClusterId, StateTime};
 
     use super::*;

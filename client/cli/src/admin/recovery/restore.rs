@@ -7,26 +7,14 @@ use gabion_client::terminal::time::Moment;
 use gabion_client::terminal::{Failure, Format, Output, text};
 use gabion_protocol::ErrorCode;
 use gabion_protocol::messages::master::RestoreStatus;
-use serde::Serialize;
 
-use crate::admin::chunks::missing_files::{self, MissingRecord};
+use crate::admin::chunks::missing_files::{self};
 use crate::args::admin::recovery::{self, RestoreFinish};
 use crate::context::Context;
+use crate::print::object;
 
 /// Time between two looks at the comparison.
 const POLL: Duration = Duration::from_millis(500);
-
-#[derive(Serialize)]
-struct StatusRecord<'a> {
-    timeline: u32,
-    restored: Moment,
-    state_of: Option<Moment>,
-    open: bool,
-    silent_servers: &'a [String],
-    comparing_servers: &'a [String],
-    unclaimed_replicas: u64,
-    missing: Vec<MissingRecord>,
-}
 
 async fn last_restore(context: &Context) -> Result<RestoreStatus, Failure> {
     let never = || {
@@ -78,16 +66,15 @@ pub(crate) async fn status(context: &Context, arguments: recovery::RestoreStatus
     let missing = missing_files::find(context).await?;
     let count = missing.len() as u64;
     if format == Format::Json {
-        let record = StatusRecord {
-            timeline: status.timeline.0,
-            restored: Moment(status.restored_ms),
-            state_of: status.state_of_ms.map(Moment),
-            open: status.is_open,
-            silent_servers: &status.silent,
-            comparing_servers: &status.comparing,
-            unclaimed_replicas: status.unclaimed,
-            missing,
-        };
+        let record = object()
+            .with("timeline", status.timeline.0)
+            .with("restored", Moment(status.restored_ms))
+            .with("state_of", status.state_of_ms.map(Moment))
+            .with("open", status.is_open)
+            .with("silent_servers", &status.silent)
+            .with("comparing_servers", &status.comparing)
+            .with("unclaimed_replicas", status.unclaimed)
+            .list("missing", missing.iter().map(missing_files::file_json));
         output.object(format, &record)?;
     } else {
         missing_files::print(&mut output, format, &missing)?;

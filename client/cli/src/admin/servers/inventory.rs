@@ -9,112 +9,86 @@ use super::lookup::find_server;
 use crate::args::Printing;
 use crate::args::admin::inventory::InventoryAccept;
 use crate::context::Context;
-use crate::print::print_table;
+use crate::print::{object, print_table};
 
-#[derive(Serialize)]
-pub(crate) struct StatusRecord {
-    servers: Vec<ServerRecord>,
+pub(crate) fn status_json(servers: &[ServerInventory]) -> impl Serialize {
+    object().list("servers", servers.iter().map(server_json))
 }
 
-#[derive(Serialize)]
-struct ServerRecord {
-    id: u32,
-    name: String,
-    /// `ok`, `stopped`, `forgotten`, `unknown`, `disk_out` or `unheard`.
-    state: &'static str,
-    report_age_ms: Option<u64>,
-    copies: u64,
-    all_disks_serve: bool,
-    buckets_told: u16,
-    buckets_differing: u16,
-    buckets_compared: u64,
-    missing: u64,
-    unknown: u64,
-    forgotten: u64,
-    orders_refused: u64,
+fn server_json(server: &ServerInventory) -> impl Serialize {
+    object()
+        .with("id", server.server)
+        .with("name", &server.name)
+        .with("state", state(server))
+        .with("report_age_ms", server.age_ms)
+        .with("copies", server.copies)
+        .with("all_disks_serve", server.complete)
+        .with("buckets_told", server.heard)
+        .with("buckets_differing", server.differing)
+        .with("buckets_compared", server.compared)
+        .with("missing", server.missing)
+        .with("unknown", server.unknown)
+        .with("forgotten", server.forgotten)
+        .with("orders_refused", server.refused)
 }
 
-impl ServerRecord {
-    fn new(server: &ServerInventory) -> Self {
-        // The most urgent state comes first.
-        let state = match server {
-            _ if server.stopped => "stopped",
-            _ if server.forgotten > 0 => "forgotten",
-            _ if server.age_ms.is_none() => "unheard",
-            _ if !server.complete => "disk_out",
-            _ if server.unknown > 0 => "unknown",
-            _ => "ok",
-        };
-        Self {
-            id: server.server.0,
-            name: server.name.clone(),
-            state,
-            report_age_ms: server.age_ms,
-            copies: server.copies,
-            all_disks_serve: server.complete,
-            buckets_told: server.heard,
-            buckets_differing: server.differing,
-            buckets_compared: server.compared,
-            missing: server.missing,
-            unknown: server.unknown,
-            forgotten: server.forgotten,
-            orders_refused: server.refused,
-        }
+/// Returns the most urgent of the states that apply.
+fn state(server: &ServerInventory) -> &'static str {
+    match server {
+        _ if server.stopped => "stopped",
+        _ if server.forgotten > 0 => "forgotten",
+        _ if server.age_ms.is_none() => "unheard",
+        _ if !server.complete => "disk_out",
+        _ if server.unknown > 0 => "unknown",
+        _ => "ok",
     }
+}
 
-    /// Returns what an operator should know or do about the chunkserver.
-    fn advice(&self) -> Option<String> {
-        let name = text::printable(&self.name);
-        match self.state {
-            "stopped" => Some(format!(
-                "{name} holds {} that the masters have no record of. That is too many to delete automatically, so \
+/// Returns what an operator should know or do about the chunkserver.
+fn advice(server: &ServerInventory) -> Option<String> {
+    let name = text::printable(&server.name);
+    match state(server) {
+        "stopped" => Some(format!(
+            "{name} holds {} that the masters have no record of. That is too many to delete automatically, so \
                  none will be deleted. If you expected this, for example because you reattached an old disk, run \
                  `gabion admin inventory accept {name}`",
-                text::count(self.unknown, "replica")
-            )),
-            "forgotten" => Some(format!(
-                "{name} holds {} of chunks that are unknown to the masters, because the masters were restored or \
+            text::count(server.unknown, "replica")
+        )),
+        "forgotten" => Some(format!(
+            "{name} holds {} of chunks that are unknown to the masters, because the masters were restored or \
                  started from outdated copies of their directories. These replicas are kept. Run `gabion admin health` \
                  for the next steps",
-                text::count(self.forgotten, "replica")
-            )),
-            "disk_out" => Some(format!(
-                "a disk on {name} is out of service, and its chunks are being re-replicated; see the chunkserver's log \
+            text::count(server.forgotten, "replica")
+        )),
+        "disk_out" => Some(format!(
+            "a disk on {name} is out of service, and its chunks are being re-replicated; see the chunkserver's log \
                  for the cause"
-            )),
-            _ => None,
-        }
+        )),
+        _ => None,
     }
-}
-
-pub(crate) async fn record(context: &Context) -> Result<StatusRecord, Failure> {
-    let servers = context.operator.inventories().await?;
-    Ok(StatusRecord {
-        servers: servers.iter().map(ServerRecord::new).collect(),
-    })
 }
 
 pub(crate) async fn status(context: &Context, printing: Printing) -> Result<(), Failure> {
-    let record = record(context).await?;
-    print_table(printing.output, &record, &table(&record))?;
-    for advice in record.servers.iter().filter_map(ServerRecord::advice) {
+    let servers = context.operator.inventories().await?;
+    print_table(printing.output, &status_json(&servers), &table(&servers))?;
+    for advice in servers.iter().filter_map(advice) {
         context.say(&advice);
     }
     Ok(())
 }
 
-fn table(record: &StatusRecord) -> Table {
-    Columns::of(&record.servers)
+fn table(servers: &[ServerInventory]) -> Table {
+    Columns::of(servers)
         .names("server", |server| &server.name)
-        .words("state", |server| server.state)
-        .numbers("last report", |server| ago(server.report_age_ms))
+        .words("state", state)
+        .numbers("last report", |server| ago(server.age_ms))
         .numbers("replicas", |server| server.copies)
-        .numbers("differing", |server| server.buckets_differing)
-        .numbers("compared", |server| server.buckets_compared)
+        .numbers("differing", |server| server.differing)
+        .numbers("compared", |server| server.compared)
         .numbers("missing", |server| server.missing)
         .numbers("unknown", |server| server.unknown)
         .numbers("forgotten", |server| server.forgotten)
-        .numbers("orders refused", |server| server.orders_refused)
+        .numbers("orders refused", |server| server.refused)
         .table()
 }
 
@@ -168,12 +142,6 @@ mod tests {
         vec![server(1, 0, false, 0), server(2, 70, true, 9), server(3, 1, false, 0)]
     }
 
-    fn record() -> StatusRecord {
-        StatusRecord {
-            servers: servers().iter().map(ServerRecord::new).collect(),
-        }
-    }
-
     #[test]
     fn the_status_is_pinned() {
         let expected = "\
@@ -182,7 +150,7 @@ c1      ok       400 ms ago    5000          2         3        4        0      
 c2      stopped  400 ms ago    5000          2         3        4       70          9               1
 c3      unheard       never    5000          2         3        4        1          0               1
 ";
-        let shown = table(&record()).to_string();
+        let shown = table(&servers()).to_string();
         let squeeze = |text: &str| -> Vec<Vec<String>> {
             let lines = text.lines();
             lines
@@ -195,11 +163,11 @@ c3      unheard       never    5000          2         3        4        1      
     #[test]
     fn json_is_pinned() {
         let expected = r#"{"id":2,"name":"c2","state":"stopped","report_age_ms":400,"copies":5000,"all_disks_serve":true,"buckets_told":1024,"buckets_differing":2,"buckets_compared":3,"missing":4,"unknown":70,"forgotten":9,"orders_refused":1}"#;
-        assert_eq!(serde_json::to_string(&record().servers[1]).unwrap(), expected);
+        assert_eq!(serde_json::to_string(&server_json(&servers()[1])).unwrap(), expected);
     }
 
     #[test]
     fn a_stopped_server_comes_with_advice() {
-        assert!(record().servers[1].advice().unwrap().contains("inventory accept c2"));
+        assert!(advice(&servers()[1]).unwrap().contains("inventory accept c2"));
     }
 }

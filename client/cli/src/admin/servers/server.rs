@@ -11,9 +11,10 @@ use gabion_protocol::{ServerId, StateTime};
 use serde::Serialize;
 
 use super::lookup::find_server;
+use crate::admin::watch::status::server_identity_json;
 use crate::args::{PrintingSizes, ServerDrain, ServerMaintenance, ServerRemove, ServerShow};
 use crate::context::Context;
-use crate::print::{Named, print_table, print_text};
+use crate::print::{Named, object, print_table, print_text};
 use crate::records::health_name;
 
 /// The advice for a drain that leaves too few chunkservers, if none can be added.
@@ -21,146 +22,99 @@ const NEED_FEWER_SERVERS: &str = "Alternatively, lower the replica count with `g
     into replicas with `gabion ec decode`. `gabion admin chunk list --state under` lists the under-replicated chunks, and \
     `gabion admin chunk show ID` names a chunk's file; files deleted in the last few minutes still count";
 
-#[derive(Serialize)]
-pub(crate) struct ServerRecord {
-    id: u32,
-    name: String,
-    address: String,
-    rack: String,
-    health: &'static str,
-    /// `in-service`, `draining`, `maintenance`, `removing`, or `retired`.
-    condition: &'static str,
-    /// Milliseconds until maintenance ends.
-    maintenance_left_ms: Option<u64>,
-    beat_age_ms: Option<u64>,
-    bytes_total: u64,
-    bytes_free: u64,
-    chunks: u64,
+fn server_json(server: &ServerState, now: StateTime) -> impl Serialize {
+    object()
+        .and(server_identity_json(&server.info))
+        .with("condition", condition_name(server))
+        .with("maintenance_left_ms", maintenance_left_ms(server, now))
+        .with("beat_age_ms", server.info.beat_age_ms)
+        .with("bytes_total", server.info.load.bytes_total)
+        .with("bytes_free", server.info.load.bytes_free)
+        .with("chunks", server.info.load.chunks)
 }
 
-/// What a chunkserver holds, according to the masters.
-#[derive(Serialize)]
-struct PlanRecord {
-    #[serde(flatten)]
-    server: ServerRecord,
-    copies: u64,
-    copies_bytes: u64,
-    unsettled: u64,
-    needed: u64,
-    needed_chunks: Vec<String>,
-    last: u64,
-    last_chunks: Vec<String>,
-    other_servers: usize,
-    other_racks: u64,
-    other_bytes_free: u64,
-}
-
-impl ServerRecord {
-    fn new(server: &ServerState, now: StateTime) -> Self {
-        let (info, condition) = (&server.info, &server.condition);
-        let left = match condition {
-            AdminState::Maintenance { until } => Some(until.0.saturating_sub(now.0)),
-            AdminState::InService | AdminState::Draining | AdminState::Removing => None,
-        };
-        Self {
-            id: info.server.0,
-            name: info.name.clone(),
-            address: info.address.clone(),
-            rack: info.rack.clone(),
-            health: health_name(info.health),
-            condition: match condition {
-                AdminState::Draining => "draining",
-                AdminState::Maintenance { .. } => "maintenance",
-                AdminState::Removing => "removing",
-                AdminState::InService if server.retired => "retired",
-                AdminState::InService => "in-service",
-            },
-            maintenance_left_ms: left,
-            beat_age_ms: info.beat_age_ms,
-            bytes_total: info.load.bytes_total,
-            bytes_free: info.load.bytes_free,
-            chunks: info.load.chunks,
-        }
+fn condition_name(server: &ServerState) -> &'static str {
+    match server.condition {
+        AdminState::Draining => "draining",
+        AdminState::Maintenance { .. } => "maintenance",
+        AdminState::Removing => "removing",
+        AdminState::InService if server.retired => "retired",
+        AdminState::InService => "in-service",
     }
 }
 
-impl PlanRecord {
-    fn new(plan: &ServerPlan) -> Self {
-        let texts = |ids: &[gabion_protocol::ChunkId]| ids.iter().map(ToString::to_string).collect();
-        Self {
-            server: ServerRecord::new(&plan.server, plan.now),
-            copies: plan.chunks,
-            copies_bytes: plan.bytes,
-            unsettled: plan.unsettled,
-            needed: plan.needed,
-            needed_chunks: texts(&plan.needed_ids),
-            last: plan.last,
-            last_chunks: texts(&plan.last_ids),
-            other_servers: plan.others.len(),
-            other_racks: plan.racks,
-            other_bytes_free: plan.bytes_free,
-        }
+fn maintenance_left_ms(server: &ServerState, now: StateTime) -> Option<u64> {
+    match server.condition {
+        AdminState::Maintenance { until } => Some(until.0.saturating_sub(now.0)),
+        AdminState::InService | AdminState::Draining | AdminState::Removing => None,
     }
 }
 
-pub(crate) async fn record(context: &Context) -> Result<Vec<ServerRecord>, Failure> {
-    let (now, servers) = context.operator.servers().await?;
-    Ok(servers.iter().map(|server| ServerRecord::new(server, now)).collect())
+/// Describes what a chunkserver holds, according to the masters.
+fn plan_json(plan: &ServerPlan) -> impl Serialize {
+    object()
+        .and(server_json(&plan.server, plan.now))
+        .with("copies", plan.chunks)
+        .with("copies_bytes", plan.bytes)
+        .with("unsettled", plan.unsettled)
+        .with("needed", plan.needed)
+        .list("needed_chunks", plan.needed_ids.iter().map(ToString::to_string))
+        .with("last", plan.last)
+        .list("last_chunks", plan.last_ids.iter().map(ToString::to_string))
+        .with("other_servers", plan.others.len())
+        .with("other_racks", plan.racks)
+        .with("other_bytes_free", plan.bytes_free)
+}
+
+pub(crate) fn list_json((now, servers): &(StateTime, Vec<ServerState>)) -> impl Serialize {
+    Vec::from_iter(servers.iter().map(|server| server_json(server, *now)))
 }
 
 pub(crate) async fn list(context: &Context, printing: PrintingSizes) -> Result<(), Failure> {
-    let records = record(context).await?;
-    print_table(
-        printing.output,
-        &Named("servers", &records),
-        &table(&records, printing.bytes),
-    )
+    let listed = context.operator.servers().await?;
+    let table = table(&listed.1, listed.0, printing.bytes);
+    print_table(printing.output, &Named("servers", list_json(&listed)), &table)
 }
 
-fn table(records: &[ServerRecord], exact: bool) -> Table {
-    Columns::of(records)
-        .numbers("id", |server| server.id)
-        .names("server", |server| &server.name)
-        .words("health", |server| server.health)
-        .words("condition", condition)
+fn table(servers: &[ServerState], now: StateTime, exact: bool) -> Table {
+    Columns::of(servers)
+        .numbers("id", |server| server.info.server)
+        .names("server", |server| &server.info.name)
+        .words("health", |server| health_name(server.info.health))
+        .words("condition", |server| condition(server, now))
         .sizes("used", exact, |server| {
-            server.bytes_total.saturating_sub(server.bytes_free)
+            server.info.load.bytes_total.saturating_sub(server.info.load.bytes_free)
         })
-        .sizes("free", exact, |server| server.bytes_free)
-        .numbers("chunks", |server| server.chunks)
-        .names("rack", |server| &server.rack)
-        .names("address", |server| &server.address)
+        .sizes("free", exact, |server| server.info.load.bytes_free)
+        .numbers("chunks", |server| server.info.load.chunks)
+        .names("rack", |server| &server.info.rack)
+        .names("address", |server| &server.info.address)
         .table()
 }
 
-fn condition(record: &ServerRecord) -> String {
-    match record.maintenance_left_ms {
+fn condition(server: &ServerState, now: StateTime) -> String {
+    match maintenance_left_ms(server, now) {
         Some(left) => format!("maintenance, {} left", text::span(Duration::from_millis(left))),
-        None => record.condition.to_owned(),
+        None => condition_name(server).to_owned(),
     }
 }
 
 pub(crate) async fn show(context: &Context, arguments: ServerShow) -> Result<(), Failure> {
     let plan = plan(context, &arguments.server).await?;
-    print_text(
-        arguments.printing.output,
-        &PlanRecord::new(&plan),
-        &render(&plan, arguments.printing.bytes),
-    )
+    let shown = render(&plan, arguments.printing.bytes);
+    print_text(arguments.printing.output, &plan_json(&plan), &shown)
 }
 
 fn render(plan: &ServerPlan, exact: bool) -> String {
-    let record = ServerRecord::new(&plan.server, plan.now);
     format!(
-        "server     {} (number {}), {}, {}\n\
+        "server     {}, {}, {}\n\
          holds      {}, {}; {} more being written or deleted\n\
          needed     {} of them would be under-replicated without this server\n\
          last       {} of them have no other readable replica on a server in service\n\
          others     {} in {} can accept replicas, {} free\n",
-        text::printable(&record.name),
-        record.id,
-        record.health,
-        condition(&record),
+        label(plan),
+        health_name(plan.server.info.health),
+        condition(&plan.server, plan.now),
         text::count(plan.chunks, "chunk"),
         text::size_or_bytes(plan.bytes, exact),
         plan.unsettled,
@@ -390,18 +344,18 @@ mod tests {
             server(1, AdminState::Draining),
             server(2, AdminState::Maintenance { until }),
         ];
-        let records: Vec<_> = servers
-            .iter()
-            .map(|one| ServerRecord::new(one, StateTime(1000)))
-            .collect();
+
         let expected = "\
 ID  SERVER  HEALTH  CONDITION                    USED     FREE  CHUNKS  RACK  ADDRESS
  1  c1      alive   draining                  6.0 GiB  4.0 GiB       7  r1    h:1
  2  c2      alive   maintenance, 1 min 0 s left  6.0 GiB  4.0 GiB       7  r1    h:1
 ";
         let squeeze = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
-        assert_eq!(squeeze(&table(&records, false).to_string()), squeeze(expected));
-        let json = serde_json::to_value(PlanRecord::new(&plan_of(AdminState::Draining))).unwrap();
+        assert_eq!(
+            squeeze(&table(&servers, StateTime(1000), false).to_string()),
+            squeeze(expected)
+        );
+        let json = serde_json::to_value(plan_json(&plan_of(AdminState::Draining))).unwrap();
         assert_eq!((&json["condition"], &json["copies"]), (&"draining".into(), &7.into()));
     }
 

@@ -9,32 +9,19 @@ use serde::Serialize;
 
 use crate::args::admin::health::Events;
 use crate::context::Context;
-use crate::print::{Named, check_endless};
+use crate::print::{Named, check_endless, object};
 
 /// Time between two requests for new events: the leader looks for findings once a second.
 const POLL: Duration = Duration::from_millis(500);
 
-#[derive(Serialize)]
-pub(crate) struct EventRecord {
-    number: u64,
-    time: String,
-    severity: &'static str,
-    code: String,
-    text: String,
-    operator: Option<String>,
-}
-
-impl From<Event> for EventRecord {
-    fn from(event: Event) -> Self {
-        Self {
-            number: event.number,
-            time: text::rfc3339(event.time_ms),
-            severity: event.severity.name(),
-            code: event.code,
-            text: event.text,
-            operator: event.operator,
-        }
-    }
+fn event_json(event: Event) -> impl Serialize {
+    object()
+        .with("number", event.number)
+        .with("time", text::rfc3339(event.time_ms))
+        .with("severity", event.severity.name())
+        .with("code", event.code)
+        .with("text", event.text)
+        .with("operator", event.operator)
 }
 
 pub(crate) async fn run(context: &Context, arguments: Events) -> Result<(), Failure> {
@@ -43,11 +30,11 @@ pub(crate) async fn run(context: &Context, arguments: Events) -> Result<(), Fail
 }
 
 /// Returns the newest `count` events, the oldest first.
-pub(crate) async fn newest(context: &Context, count: u32) -> Result<Vec<EventRecord>, Failure> {
+pub(crate) async fn newest(context: &Context, count: u32) -> Result<Vec<impl Serialize>, Failure> {
     let (mut from, mut events) = (EventsFrom::Newest(count), Vec::new());
     loop {
         let page = context.operator.events(from).await?;
-        events.extend(page.events.into_iter().map(EventRecord::from));
+        events.extend(page.events.into_iter().map(event_json));
         if !page.more {
             return Ok(events);
         }
@@ -66,8 +53,8 @@ async fn list(context: &Context, arguments: &Events) -> Result<(), Failure> {
                 for event in page.events {
                     match format {
                         Format::Table => output.line(&line(&event))?,
-                        Format::Jsonl => output.object(format, &EventRecord::from(event))?,
-                        Format::Json => events.push(EventRecord::from(event)),
+                        Format::Jsonl => output.object(format, &event_json(event))?,
+                        Format::Json => events.push(event_json(event)),
                     }
                 }
                 from = EventsFrom::After(page.last);

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::FutureExt as _;
 use futures_util::future::{LocalBoxFuture, join_all};
-use futures_util::{FutureExt as _, TryFutureExt as _};
 use gabion_client::terminal::failure::PARTIAL;
 use gabion_client::terminal::{Failure, Format, text};
 use gabion_protocol::health::HealthRecord;
@@ -22,6 +22,7 @@ use crate::admin::cluster::{config, raft, upgrade};
 use crate::admin::servers::{disk, inventory, server};
 use crate::context::Context;
 use crate::print::print_json;
+use crate::print::to_value;
 
 /// The number of events in a report. Without a leader it has only one page of them, because each page waits for a leader first.
 const EVENTS: u32 = 1000;
@@ -40,9 +41,8 @@ struct Report {
 /// The name of a section, and the request for its content.
 type Section<'a> = (String, LocalBoxFuture<'a, Result<Value, Failure>>);
 
-fn section<'a, T: Serialize>(name: &str, record: impl Future<Output = Result<T, Failure>> + 'a) -> Section<'a> {
-    let value = record.map(|record| serde_json::to_value(record?).map_err(Failure::defect));
-    (name.to_owned(), value.boxed_local())
+fn section<'a>(name: &str, content: impl Future<Output = Result<Value, Failure>> + 'a) -> Section<'a> {
+    (name.to_owned(), content.boxed_local())
 }
 
 pub(crate) async fn run(context: &Context) -> Result<(), Failure> {
@@ -77,26 +77,32 @@ async fn collect(context: &Context) -> Result<Report, Failure> {
     let has_leader = overview.leader.is_some();
     let events = if has_leader { EVENTS } else { EVENTS_PAGE as u32 };
     let mut sections = vec![
-        section("health", async { Ok(HealthRecord::new(&overview)) }),
-        section("events", events::newest(context, events)),
+        section("health", async { to_value(HealthRecord::new(&overview)) }),
+        section("events", async { to_value(events::newest(context, events).await?) }),
     ];
     // Each master's own view shows where they disagree, and lists the chunkservers even without a leader.
     for master in &overview.masters {
-        let own = operator
-            .status_of(master.info.id, OverviewParts::default().programs(true))
-            .err_into();
-        let own = own.map_ok(|own| status::StatusRecord::new(&own));
+        let own = operator.status_of(master.info.id, OverviewParts::default().programs(true));
+        let own = async { to_value(status::status_json(&own.await?)) };
         sections.push(section(&format!("status_of_m{}", master.info.id), own));
     }
     let of_leader = [
-        section("status", status::record(context)),
+        section("status", async {
+            to_value(status::full_json(&status::ask_status(context, None).await?))
+        }),
         section("raft", raft::record(context)),
-        section("upgrade", upgrade::record(context)),
-        section("servers", server::record(context)),
-        section("disks", disk::record(context)),
-        section("settings", config::record(context)),
+        section("upgrade", async { to_value(upgrade::record(context).await?) }),
+        section("servers", async {
+            to_value(server::list_json(&operator.servers().await?))
+        }),
+        section("disks", async { to_value(disk::record(context).await?) }),
+        section("settings", async {
+            to_value(config::list_json(&operator.settings(None).await?))
+        }),
         section("scrub", scrub::record(context)),
-        section("inventory", inventory::record(context)),
+        section("inventory", async {
+            to_value(inventory::status_json(&operator.inventories().await?))
+        }),
     ];
     if has_leader {
         sections.extend(of_leader);

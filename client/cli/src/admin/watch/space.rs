@@ -4,36 +4,17 @@ use std::time::Duration;
 
 use gabion_client::terminal::{Columns, Failure, text};
 use gabion_protocol::FsPath;
-use gabion_protocol::messages::master::{SpaceBreakdown, SpaceParts, TreeParts};
+use gabion_protocol::messages::master::{SpaceBreakdown, TreeParts};
 use gabion_protocol::process::wall_ms;
 use gabion_protocol::text::rough_span;
 use serde::Serialize;
 
 use crate::args::PrintingSizes;
 use crate::context::Context;
-use crate::print::print_text;
+use crate::print::{object, print_text};
 
 /// A breakdown that is older than this is shown with its age.
 const FRESH: Duration = Duration::from_secs(5);
-
-/// The report as JSON. Fields are renamed only with a new schema number.
-#[derive(Serialize)]
-struct Record {
-    counted: String,
-    exact: bool,
-    bytes_used: u64,
-    parts: SpaceParts,
-    growth_bytes_per_day: Option<i64>,
-    days_left: Option<u64>,
-    full: Option<String>,
-    history: Vec<Sample>,
-}
-
-#[derive(Serialize)]
-struct Sample {
-    time: String,
-    bytes_used: u64,
-}
 
 pub(crate) async fn run(context: &Context, printing: PrintingSizes) -> Result<(), Failure> {
     let asked = async {
@@ -43,20 +24,16 @@ pub(crate) async fn run(context: &Context, printing: PrintingSizes) -> Result<()
         ))
     };
     let (breakdown, growth) = context.until_stopped(Box::pin(asked)).await?;
-    let sample = |&(ms, bytes_used)| Sample {
-        time: text::rfc3339(ms),
-        bytes_used,
-    };
-    let record = Record {
-        counted: text::rfc3339(breakdown.counted_at_ms),
-        exact: breakdown.is_exact,
-        bytes_used: breakdown.parts.sum(),
-        parts: breakdown.parts,
-        growth_bytes_per_day: growth.bytes_per_day,
-        days_left: growth.days_left,
-        full: growth.full_at_ms.map(text::rfc3339),
-        history: growth.samples.iter().map(sample).collect(),
-    };
+    let sample = |&(ms, bytes)| object().with("time", text::rfc3339(ms)).with("bytes_used", bytes);
+    let record = object()
+        .with("counted", text::rfc3339(breakdown.counted_at_ms))
+        .with("exact", breakdown.is_exact)
+        .with("bytes_used", breakdown.parts.sum())
+        .with("parts", breakdown.parts)
+        .with("growth_bytes_per_day", growth.bytes_per_day)
+        .with("days_left", growth.days_left)
+        .with("full", growth.full_at_ms.map(text::rfc3339))
+        .list("history", growth.samples.iter().map(sample));
     let table = shown(&breakdown, printing.bytes, wall_ms());
     print_text(printing.output, &record, &format!("{table}\n{}\n", growth.forecast()))
 }
@@ -74,50 +51,34 @@ fn shown(breakdown: &SpaceBreakdown, exact: bool, now_ms: i64) -> String {
     with_notes(table, breakdown.is_exact, breakdown.counted_at_ms, now_ms)
 }
 
-/// The report about a tree as JSON.
-#[derive(Serialize)]
-struct TreeRecord {
-    counted: String,
-    exact: bool,
-    #[serde(flatten)]
-    tree: Tree,
-    directories: Vec<Tree>,
-}
-
-#[derive(Serialize)]
-struct Tree {
-    path: String,
-    bytes_used: u64,
-    parts: TreeParts,
+fn tree_json((path, parts): &(String, TreeParts)) -> impl Serialize {
+    object()
+        .with("path", path)
+        .with("bytes_used", parts.sum())
+        .with("parts", parts)
 }
 
 pub(crate) async fn tree(context: &Context, path: FsPath, printing: PrintingSizes) -> Result<(), Failure> {
     let asked = async { Ok(context.operator.tree_space(&path).await?) };
     let space = context.until_stopped(Box::pin(asked)).await?;
-    let tree = |path: String, parts: TreeParts| Tree {
-        path,
-        bytes_used: parts.sum(),
-        parts,
-    };
-    let above = path.as_str().trim_end_matches('/');
-    let directories = space.directories.iter();
-    let record = TreeRecord {
-        counted: text::rfc3339(space.counted_at_ms),
-        exact: space.is_exact,
-        tree: tree(path.to_string(), space.total),
-        directories: Vec::from_iter(directories.map(|(name, parts)| tree(format!("{above}/{name}"), *parts))),
-    };
-    let (rows, exact) = (
-        Vec::from_iter(record.directories.iter().chain([&record.tree])),
-        printing.bytes,
-    );
-    let table = Columns::of(&rows)
-        .sizes("files", exact, |row| row.parts.files)
-        .sizes("versions", exact, |row| row.parts.versions)
-        .sizes("trash", exact, |row| row.parts.trash)
-        .sizes("snapshots", exact, |row| row.parts.snapshots)
-        .sizes("total", exact, |row| row.bytes_used)
-        .names("path", |row| &row.path)
+    let (above, exact) = (path.as_str().trim_end_matches('/'), printing.bytes);
+    let directories = space
+        .directories
+        .iter()
+        .map(|(name, parts)| (format!("{above}/{name}"), *parts));
+    let (directories, total) = (Vec::from_iter(directories), (path.to_string(), space.total));
+    let record = object()
+        .with("counted", text::rfc3339(space.counted_at_ms))
+        .with("exact", space.is_exact)
+        .and(tree_json(&total))
+        .list("directories", directories.iter().map(tree_json));
+    let table = Columns::of(&Vec::from_iter(directories.iter().chain([&total])))
+        .sizes("files", exact, |(_, parts)| parts.files)
+        .sizes("versions", exact, |(_, parts)| parts.versions)
+        .sizes("trash", exact, |(_, parts)| parts.trash)
+        .sizes("snapshots", exact, |(_, parts)| parts.snapshots)
+        .sizes("total", exact, |(_, parts)| parts.sum())
+        .names("path", |(path, _)| path)
         .text();
     let shown = with_notes(table, space.is_exact, space.counted_at_ms, wall_ms());
     print_text(printing.output, &record, &shown)

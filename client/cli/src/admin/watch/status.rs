@@ -5,178 +5,107 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use gabion_client::CompactionStatus;
 use gabion_client::terminal::{Column, Columns, Failure, Format, Output, Table, ago, or_dash, text};
+use gabion_protocol::ErrorCode;
 use gabion_protocol::health::{self, Finding, FindingRecord, Overview};
 use gabion_protocol::messages::master::{MasterInfo, OverviewParts, Program, ServerInfo, ServerInventory};
 use gabion_protocol::output::note;
 use gabion_protocol::text::rough_span;
-use gabion_protocol::{ErrorCode, MasterId};
 use rustix::termios::isatty;
 use serde::Serialize;
 
 use crate::args;
 use crate::context::Context;
+use crate::print::object;
 use crate::records::health_name;
 
 /// Clears a terminal and moves the cursor to its first line.
 const CLEAR: &str = "\u{1b}[2J\u{1b}[H";
 
-#[derive(Serialize)]
-pub(crate) struct StatusRecord {
-    cluster: String,
-    answered_by: u64,
-    leader: Option<u64>,
-    term: u64,
-    last_log: u64,
-    applied: u64,
-    snapshot: Option<u64>,
-    state_time_ms: u64,
-    level: u32,
-    files: u64,
-    directories: u64,
-    bytes: u64,
-    /// `chunks_by_copies[n]` chunks have `n` live replicas.
-    chunks_by_copies: Vec<u64>,
-    under_replicated: u64,
-    damaged: u64,
-    masters: Vec<WithProgram<MasterRecord>>,
-    servers: Vec<WithProgram<ServerRecord>>,
+pub(crate) fn status_json(status: &Overview) -> impl Serialize {
+    let programs = &status.details.programs;
+    let masters = status.master_infos().map(|master| {
+        object()
+            .and(master_json(master, status))
+            .and(program_json(programs.of_master(master.id)))
+    });
+    let servers = status.server_infos().map(|server| {
+        object()
+            .and(server_identity_json(server))
+            .with("beat_age_ms", server.beat_age_ms)
+            .with("bytes_total", server.load.bytes_total)
+            .with("bytes_free", server.load.bytes_free)
+            .with("chunks", server.load.chunks)
+            .with("streams", server.load.streams)
+            .with("disks_ok", server.load.disks_ok)
+            .with("disks_failed", server.load.disks_failed)
+            .and(program_json(programs.of_server(server.server)))
+    });
+    object()
+        .with("cluster", status.cluster.to_string())
+        .with("answered_by", status.made_by)
+        .and(log_json(status))
+        .with("state_time_ms", status.now.0)
+        .with("level", status.level)
+        .with("files", status.files)
+        .with("directories", status.directories)
+        .with("bytes", status.file_bytes)
+        .with("chunks_by_copies", &status.copies)
+        .with("under_replicated", status.chunks.under_replicated)
+        .with("damaged", status.chunks.damaged)
+        .list("masters", masters)
+        .list("servers", servers)
 }
 
-/// The record of a server, with the program that it runs.
-#[derive(Serialize)]
-struct WithProgram<T> {
-    #[serde(flatten)]
-    record: T,
-    /// `null` if it is not known, as with a client's key.
-    version: Option<String>,
-    /// `null` if it is not known, or if the server does not answer.
-    uptime_ms: Option<u64>,
+/// Describes the leader and the Raft log, as the master that made `status` sees them.
+pub(crate) fn log_json(status: &Overview) -> impl Serialize {
+    object()
+        .with("leader", status.leader)
+        .with("term", status.term)
+        .with("last_log", status.last_log)
+        .with("applied", status.applied)
+        .with("snapshot", status.snapshot)
 }
 
-impl<T> WithProgram<T> {
-    fn new(record: T, program: Option<&Program>) -> Self {
-        Self {
-            record,
-            version: program.and_then(|program| program.version.clone()),
-            uptime_ms: program.and_then(|program| program.uptime_ms),
-        }
+pub(crate) fn master_json(master: &MasterInfo, status: &Overview) -> impl Serialize {
+    object()
+        .with("id", master.id)
+        .with("role", role(master, status))
+        .with("voter", master.voter)
+        .with("raft_address", &master.raft_address)
+        .with("client_address", &master.client_address)
+        .with("matched", master.matched)
+        .with("lag", lag(master, status))
+}
+
+/// Returns the first fields of a chunkserver, which are the same in all lists.
+pub(crate) fn server_identity_json(server: &ServerInfo) -> impl Serialize {
+    object()
+        .with("id", server.server)
+        .with("name", &server.name)
+        .with("address", &server.address)
+        .with("rack", &server.rack)
+        .with("health", health_name(server.health))
+}
+
+/// The fields are `null` if they are not known, as with a client's key.
+fn program_json(program: Option<&Program>) -> impl Serialize {
+    object()
+        .with("version", program.and_then(|program| program.version.as_ref()))
+        .with("uptime_ms", program.and_then(|program| program.uptime_ms))
+}
+
+pub(crate) fn role(master: &MasterInfo, status: &Overview) -> &'static str {
+    match status.leader {
+        Some(leader) if leader == master.id => "leader",
+        _ if !master.voter => "learner",
+        Some(_) => "follower",
+        None => "unknown",
     }
 }
 
-/// The status together with the state of repair and compaction.
-#[derive(Serialize)]
-struct FullStatusRecord<'a> {
-    #[serde(flatten)]
-    status: StatusRecord,
-    copies_in_progress: u64,
-    /// Large chunks that have replaced small ones since this leader was elected.
-    merges_done: u64,
-    merges_in_progress: u64,
-    /// Files that may consist of small chunks.
-    merges_waiting: u64,
-    /// Chunkservers whose unknown replicas are not removed until an operator accepts that.
-    servers_stopped: u64,
-    /// Replicas of chunks that the masters have forgotten.
-    copies_forgotten: u64,
-    /// Masters that do not answer the leader.
-    masters_silent: Vec<u64>,
-    /// `ok`, `warning` or `error`.
-    health: &'static str,
-    findings: Vec<FindingRecord<'a>>,
-}
-
-#[derive(Serialize)]
-pub(crate) struct MasterRecord {
-    pub(crate) id: u64,
-    pub(crate) role: &'static str,
-    voter: bool,
-    pub(crate) raft_address: String,
-    client_address: String,
-    matched: Option<u64>,
-    pub(crate) lag: Option<u64>,
-}
-
-#[derive(Serialize)]
-struct ServerRecord {
-    id: u32,
-    name: String,
-    address: String,
-    rack: String,
-    health: &'static str,
-    beat_age_ms: Option<u64>,
-    bytes_total: u64,
-    bytes_free: u64,
-    chunks: u64,
-    streams: u32,
-    disks_ok: u16,
-    disks_failed: u16,
-}
-
-impl MasterRecord {
-    pub(crate) fn new(master: &MasterInfo, status: &Overview) -> Self {
-        let role = match status.leader {
-            Some(leader) if leader == master.id => "leader",
-            _ if !master.voter => "learner",
-            Some(_) => "follower",
-            None => "unknown",
-        };
-        Self {
-            id: master.id.0,
-            role,
-            voter: master.voter,
-            raft_address: master.raft_address.clone(),
-            client_address: master.client_address.clone(),
-            matched: master.matched,
-            lag: master.matched.map(|matched| status.last_log.saturating_sub(matched)),
-        }
-    }
-}
-
-impl ServerRecord {
-    fn new(server: &ServerInfo) -> Self {
-        let load = server.load;
-        Self {
-            id: server.server.0,
-            name: server.name.clone(),
-            address: server.address.clone(),
-            rack: server.rack.clone(),
-            health: health_name(server.health),
-            beat_age_ms: server.beat_age_ms,
-            bytes_total: load.bytes_total,
-            bytes_free: load.bytes_free,
-            chunks: load.chunks,
-            streams: load.streams,
-            disks_ok: load.disks_ok,
-            disks_failed: load.disks_failed,
-        }
-    }
-}
-
-impl StatusRecord {
-    pub(crate) fn new(status: &Overview) -> Self {
-        let programs = &status.details.programs;
-        let master = |info: &MasterInfo| WithProgram::new(MasterRecord::new(info, status), programs.of_master(info.id));
-        let server = |info: &ServerInfo| WithProgram::new(ServerRecord::new(info), programs.of_server(info.server));
-        Self {
-            cluster: status.cluster.to_string(),
-            answered_by: status.made_by.0,
-            leader: status.leader.map(|leader| leader.0),
-            term: status.term,
-            last_log: status.last_log,
-            applied: status.applied,
-            snapshot: status.snapshot,
-            state_time_ms: status.now.0,
-            level: status.level,
-            files: status.files,
-            directories: status.directories,
-            bytes: status.file_bytes,
-            chunks_by_copies: status.copies.clone(),
-            under_replicated: status.chunks.under_replicated,
-            damaged: status.chunks.damaged,
-            masters: status.master_infos().map(master).collect(),
-            servers: status.server_infos().map(server).collect(),
-        }
-    }
+/// Returns the number of log entries that `master` lacks, if the leader knows it.
+pub(crate) fn lag(master: &MasterInfo, status: &Overview) -> Option<u64> {
+    master.matched.map(|matched| status.last_log.saturating_sub(matched))
 }
 
 pub(crate) async fn run(context: &Context, arguments: args::Status) -> Result<(), Failure> {
@@ -216,7 +145,7 @@ pub(crate) async fn run(context: &Context, arguments: args::Status) -> Result<()
 }
 
 /// What the command shows.
-struct Asked {
+pub(crate) struct Asked {
     /// The current overview.
     status: Overview,
     /// The overview with all findings, which may be a second older.
@@ -225,7 +154,7 @@ struct Asked {
 }
 
 /// Asks for all that is shown, except for the `overview` if the caller has one.
-async fn ask_status(context: &Context, overview: Option<Overview>) -> Result<Asked, gabion_client::Error> {
+pub(crate) async fn ask_status(context: &Context, overview: Option<Overview>) -> Result<Asked, gabion_client::Error> {
     let operator = &context.operator;
     let overview = async {
         match overview {
@@ -246,31 +175,27 @@ async fn ask_status(context: &Context, overview: Option<Overview>) -> Result<Ask
 }
 
 /// Returns what `gabion admin status -o json` prints.
-pub(crate) async fn record(context: &Context) -> Result<serde_json::Value, Failure> {
-    serde_json::to_value(full_record(&ask_status(context, None).await?)).map_err(Failure::defect)
-}
-
-fn full_record(asked: &Asked) -> FullStatusRecord<'_> {
+pub(crate) fn full_json(asked: &Asked) -> impl Serialize {
     let details = &asked.status.details;
     let stopped = asked.inventories.iter().filter(|server| server.stopped);
+    let forgotten: u64 = asked.inventories.iter().map(|server| server.forgotten).sum();
     let silent = asked.overview.masters.iter().filter(|master| master.silent.is_some());
-    FullStatusRecord {
-        status: StatusRecord::new(&asked.status),
-        copies_in_progress: details.copying,
-        merges_done: details.compaction.done,
-        merges_in_progress: details.compaction.under_way,
-        merges_waiting: details.compaction.waiting,
-        servers_stopped: stopped.count() as u64,
-        copies_forgotten: asked.inventories.iter().map(|server| server.forgotten).sum(),
-        masters_silent: silent.map(|master| master.info.id.0).collect(),
-        health: asked.overview.health(),
-        findings: asked.overview.findings.iter().map(FindingRecord::new).collect(),
-    }
+    object()
+        .and(status_json(&asked.status))
+        .with("copies_in_progress", details.copying)
+        .with("merges_done", details.compaction.done)
+        .with("merges_in_progress", details.compaction.under_way)
+        .with("merges_waiting", details.compaction.waiting)
+        .with("servers_stopped", stopped.count())
+        .with("copies_forgotten", forgotten)
+        .list("masters_silent", silent.map(|master| master.info.id))
+        .with("health", asked.overview.health())
+        .list("findings", asked.overview.findings.iter().map(FindingRecord::new))
 }
 
 fn show_status(output: &mut Output, arguments: &args::Status, asked: &Asked) -> Result<(), Failure> {
     match arguments.printing.output {
-        format @ (Format::Json | Format::Jsonl) => output.object(format, &full_record(asked)),
+        format @ (Format::Json | Format::Jsonl) => output.object(format, &full_json(asked)),
         Format::Table => {
             let details = &asked.status.details;
             let tables = render(&asked.status, &asked.overview, arguments.printing.bytes);
@@ -343,21 +268,20 @@ fn health(overview: &Overview) -> String {
 
 fn masters(status: &Overview, overview: &Overview, exact: bool) -> Table {
     let programs = &status.details.programs;
-    let disk_free = |master: &MasterRecord| {
-        let known = overview.masters.iter().find(|known| known.info.id.0 == master.id)?;
+    let disk_free = |master: &MasterInfo| {
+        let known = overview.masters.iter().find(|known| known.info.id == master.id)?;
         Some(text::size_or_bytes(known.disk.as_ref()?.bytes_free, exact))
     };
-    let records = Vec::from_iter(status.master_infos().map(|master| MasterRecord::new(master, status)));
-    Columns::of(&records)
+    Columns::of(&Vec::from_iter(status.master_infos()))
         .words("master", |master| format!("m{}", master.id))
-        .words("role", |master| master.role)
+        .words("role", |master| role(master, status))
         .numbers("matched", |master| or_dash(master.matched))
-        .numbers("lag", |master| or_dash(master.lag))
+        .numbers("lag", |master| or_dash(lag(master, status)))
         .names("clients", |master| &master.client_address)
         .names("masters", |master| &master.raft_address)
         .numbers("disk free", |master| or_dash(disk_free(master)))
-        .words("version", |master| version(programs.of_master(MasterId(master.id))))
-        .numbers("uptime", |master| uptime(programs.of_master(MasterId(master.id))))
+        .words("version", |master| version(programs.of_master(master.id)))
+        .numbers("uptime", |master| uptime(programs.of_master(master.id)))
         .table()
 }
 
@@ -410,7 +334,7 @@ fn copies(status: &Overview) -> Option<Table> {
 mod tests {
     use gabion_protocol::health::assess_status;
     use gabion_protocol::messages::master::{Health, Load, Programs, ServerProgram, Status};
-    use gabion_protocol::{ClusterId, ServerId, StateTime};
+    use gabion_protocol::{ClusterId, MasterId, ServerId, StateTime};
 
     use super::*;
 
@@ -508,7 +432,7 @@ LIVE REPLICAS  CHUNKS
 
     #[test]
     fn json_has_the_same_facts() {
-        let json = serde_json::to_value(StatusRecord::new(&upgrading())).unwrap();
+        let json = serde_json::to_value(status_json(&upgrading())).unwrap();
         assert_eq!(json["masters"][0]["lag"], 2);
         assert_eq!(json["servers"][1]["health"], "lost");
         assert_eq!(json["chunks_by_copies"][3], 18);
