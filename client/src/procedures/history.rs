@@ -175,10 +175,7 @@ impl History {
             // A mount removes a directory after its entries, and those belong to it.
             Store::Trash(ino) if state.metadata.entry.is_directory() => format!("gabion trash restore -r {}", ino.0),
             Store::Trash(ino) => format!("gabion trash restore {} --parents --force", ino.0),
-            Store::TrashedDirectory(_) => {
-                let at = gabion_protocol::text::exact_time(state.time_ms);
-                format!("gabion trash restore -r {path} --at {at} --force")
-            }
+            Store::TrashedDirectory(ino) => format!("gabion trash restore {}:{path} --parents --force", ino.0),
             Store::Version(id) if target != state.path => format!("gabion versions restore {path} {id} --force"),
             Store::Version(id) => format!("gabion versions restore {path} {id}"),
         };

@@ -103,7 +103,10 @@ fn source(request: &Request) -> Result<Source> {
     Ok(match (request.optional("version")?, request.optional("trash")?) {
         (Some(id), _) => Source::Version(id),
         (None, Some(ino)) => Source::Trash(Ino(ino)),
-        (None, None) => request.optional("removed")?.map_or(Source::Present, Source::Removed),
+        (None, None) => request
+            .optional("removed")?
+            .map(Ino)
+            .map_or(Source::Present, Source::Removed),
     })
 }
 

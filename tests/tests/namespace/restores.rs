@@ -509,18 +509,26 @@ fn a_snapshot_separates_equal_files_that_were_linked_since() {
 fn a_replacement_is_undone_inside_a_directory_that_was_removed_later() {
     let cluster = Cluster::plan().masters(1).start();
     let run_all = async {
-        let (client, file) = (operator(&cluster).await, fs_path("/d/sub/f"));
-        client.create_dir_all(&fs_path("/d/sub")).await.unwrap();
-        client.put_if(&file, vec![1_u8; 3], Precondition::Absent).await.unwrap();
-        client.put_if(&file, vec![2_u8; 9], Precondition::Exists).await.unwrap();
-        client.move_all_to_trash(&fs_path("/d/sub")).await.unwrap();
-        run(
-            &client,
-            &removals("/d", Removals::Since(0)),
-            &Options::default().force(true),
-        )
-        .await;
-        assert_eq!(client.stat(&file).await.unwrap().length, 3);
+        let client = operator(&cluster).await;
+        for round in 0..10 {
+            let top = format!("/{round}");
+            let [sub, file, new] = ["sub", "sub/f", "new"].map(|name| fs_path(&format!("{top}/{name}")));
+            client.create_dir_all(&sub).await.unwrap();
+            client.put_if(&file, vec![1_u8; 3], Precondition::Absent).await.unwrap();
+            client.put_if(&new, vec![2_u8; 9], Precondition::Absent).await.unwrap();
+            // These often get the same time. The result is the same if the removal overtakes the replacement.
+            let names = client.at(Ino::ROOT);
+            let replacement = names.move_over(&new, Ino::ROOT, &file, ChangeOptions::default());
+            let (_, removed) = tokio::join!(replacement, client.move_all_to_trash(&sub));
+            removed.unwrap();
+            run(
+                &client,
+                &removals(&top, Removals::Since(0)),
+                &Options::default().force(true),
+            )
+            .await;
+            assert_eq!(client.stat(&file).await.unwrap().length, 3);
+        }
     };
     cluster.runtime().block_on(Box::pin(run_all));
     cluster.assert_clean();

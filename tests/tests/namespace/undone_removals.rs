@@ -2,7 +2,8 @@
 
 use gabion_client::procedures::restore::{self, Options, Removals, Source};
 use gabion_client::procedures::{Control, Event};
-use gabion_client::{ErrorCode, Precondition};
+use gabion_client::{ChangeOptions, ErrorCode, Ino, Precondition};
+use gabion_protocol::messages::master::{Edit, EditAction, FileTime, Mutation, MutationTimes};
 use gabion_protocol::permissions::Account;
 use gabion_tests::Cluster;
 use gabion_tests::cluster::fs_path;
@@ -16,6 +17,35 @@ fn put(cluster: &Cluster, path: &str, content: &str) {
     let local = cluster.path().join("content");
     std::fs::write(&local, content).expect("the directory of the cluster is writable");
     gabion(cluster, &format!("upload -pf {} {path}", local.display()));
+}
+
+#[test]
+fn a_directory_comes_back_with_the_files_that_the_same_log_entry_has_removed() {
+    let cluster = Cluster::plan().masters(1).start();
+    // The file has a lower number than its directory.
+    put(&cluster, "/f", "text");
+    gabion(&cluster, "mkdir /d");
+    gabion(&cluster, "mv /f /d/f");
+    let removals = ["/d/f", "/d"].map(|path| Mutation {
+        edit: Edit {
+            base: Ino::ROOT,
+            path: fs_path(path),
+            action: EditAction::MoveToTrash,
+            options: ChangeOptions::default(),
+        },
+        times: MutationTimes {
+            now: FileTime::new(1, 0),
+            modified: None,
+            accessed: None,
+        },
+    });
+    cluster.runtime().block_on(Box::pin(async {
+        let client = connect(&cluster.access()).await;
+        client.mutate_all(removals.into()).await.unwrap();
+    }));
+    gabion(&cluster, "trash restore -r /d");
+    assert_eq!(gabion(&cluster, "cat /d/f"), "text");
+    cluster.assert_clean();
 }
 
 #[test]

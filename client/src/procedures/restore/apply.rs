@@ -22,8 +22,19 @@ use crate::{
 fn turn((index, step): &(usize, Step)) -> (u8, isize) {
     let depth = step.path.names().count().cast_signed();
     let length = |found: &Option<Box<Metadata>>| found.as_ref().map(|found| found.entry.length);
-    let is_copy = matches!(step.origin, Origin::Trash(_, Some(_)));
-    let waits = isize::from(is_copy) + isize::from(matches!(step.link, Some(Link::Restored(_))));
+    // A new name changes the revision of its file, so it waits for the steps that may replace that file.
+    let waits = match (&step.link, &step.origin) {
+        (Some(Link::Restored(_)), _) => 3,
+        (Some(Link::Live(_)), _) => 2,
+        (None, Origin::Trash(_, Some(original))) => {
+            1 + isize::from(
+                step.present
+                    .as_ref()
+                    .is_none_or(|present| present.entry.ino != original.ino),
+            )
+        }
+        (None, _) => 0,
+    };
     match step.act {
         Act::Move if step.is_late => (7, index.cast_signed()),
         Act::Move => (0, index.cast_signed()),

@@ -378,12 +378,8 @@ impl<'a> Comparison<'a> {
         (kept_in, at_ms): (KeptIn, i64),
         child: Option<&Old>,
     ) -> Result<Old, Error> {
-        let first = TrashRef::Within {
-            path: path.clone(),
-            at_ms: Some(at_ms),
-        };
         if self.is_in_place()
-            && let Some(removed) = known(self.client.trash_entry(&first).await)?
+            && let Some((removed, first)) = self.find_within(path, Some(at_ms)).await?
             && removed.entry.is_directory()
             && (removed.entry.children, removed.entry.modified_ms <= at_ms) == (0, true)
         {

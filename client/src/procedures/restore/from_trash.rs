@@ -25,6 +25,16 @@ fn by_number(entry: TrashEntry) -> Removal {
     (entry, reference)
 }
 
+/// Returns the position of the log entry that has removed `entry`.
+pub(super) fn revision(entry: &TrashEntry) -> u64 {
+    entry.origin.as_ref().map_or(entry.id.removed, |origin| origin.revision)
+}
+
+/// Returns a key that sorts removals from the oldest on. One log entry can remove a directory and, before that, its entries.
+pub(super) fn order((entry, _): &Removal) -> impl Ord + use<> {
+    (revision(entry), Reverse(entry.path.names().count()), entry.id.removed)
+}
+
 fn was_removed(entry: &TrashEntry) -> bool {
     entry
         .origin
@@ -75,7 +85,7 @@ impl Comparison<'_> {
                 let found = by_number(entry);
                 self.newest_removal(path, Some(found.clone())).await?.unwrap_or(found)
             }
-            (found, TrashRef::Within { .. }) => (found?, what.clone()),
+            (found, TrashRef::Within { .. } | TrashRef::Through { .. }) => self.by_place(found?),
             (found, _) => by_number(found?),
         };
         // The entry was removed from a path without symlinks. One that is there now would lead it into another directory.
@@ -143,7 +153,7 @@ impl Comparison<'_> {
             true => is_wanted(entry) && self.is_in_place(),
             false => is_wanted(entry) || was_removed(entry) || is_freed(&entry.path),
         });
-        removals.sort_by_key(|(entry, _)| Reverse(entry.id.removed));
+        removals.sort_by_key(|removal| Reverse(order(removal)));
         let continued = self.unfinished_choice(which).await?;
         match (&continued, which) {
             (Some(undoing), _) => removals.retain(|(entry, _)| undoing.includes(which, entry)),
@@ -376,17 +386,29 @@ impl Comparison<'_> {
                 }
             }
         }
-        Ok(removals.into_iter().max_by_key(|(entry, _)| entry.id.removed))
+        Ok(removals.into_iter().max_by_key(order))
     }
 
     /// Returns what was removed from `path`, whether alone or together with a directory above it.
     pub(super) async fn find_within(&self, path: &FsPath, at_ms: Option<i64>) -> Result<Option<Removal>, Error> {
-        let within = |at_ms| TrashRef::Within {
-            path: path.clone(),
-            at_ms,
-        };
-        let found = known(self.client.trash_entry(&within(at_ms)).await)?;
-        Ok(found.map(|entry| (entry.clone(), within(Some(entry.removed_ms)))))
+        let path = path.clone();
+        let found = known(self.client.trash_entry(&TrashRef::Within { path, at_ms }).await)?;
+        Ok(found.map(|entry| self.by_place(entry)))
+    }
+
+    /// Names an `entry` that may be inside a directory in the trash.
+    fn by_place(&self, entry: TrashEntry) -> Removal {
+        let reference = self.inside(&entry, entry.path.clone());
+        (entry, reference)
+    }
+
+    /// Names what `removed` had at `path`. The masters of the previous release can find that only by its time.
+    fn inside(&self, removed: &TrashEntry, path: FsPath) -> TrashRef {
+        let (ino, at_ms) = (removed.id.ino, Some(removed.removed_ms));
+        match self.client.is_upgraded() {
+            true => TrashRef::Through { path, ino },
+            false => TrashRef::Within { path, at_ms },
+        }
     }
 
     pub(super) async fn describe_removals(
@@ -491,15 +513,14 @@ impl Comparison<'_> {
                 continue;
             }
             let removed = self.client.trash_entry(&reference).await?;
-            let within = |inside: &FsPath| {
-                let (path, at_ms) = (rebase(inside, &path, &removed.path)?, Some(removed.removed_ms));
-                Ok::<_, Error>(TrashRef::Within { path, at_ms })
+            let within = |of: &Self, inside: &FsPath| {
+                rebase(inside, &path, &removed.path).map(|inside| of.inside(&removed, inside))
             };
             if !merges && !needs_versions {
                 let after = self.pairs.range(path.clone()..).map(|(other, _)| other).skip(1);
                 let after = after.take_while(|other| other.as_str().starts_with(path.as_str()));
                 for inside in Vec::from_iter(after.filter(|other| path.holds(other)).cloned()) {
-                    let found = known(self.client.trash_entry(&within(&inside)?).await)?;
+                    let found = known(self.client.trash_entry(&within(self, &inside)?).await)?;
                     if let Some(found) = found.filter(|found| found.id.removed == removed.id.removed) {
                         let present = Some(self.inode(found.id.ino).await?);
                         let pair = self.pairs.entry(inside).or_default();
@@ -527,7 +548,7 @@ impl Comparison<'_> {
                 .collect::<Result<Vec<_>, _>>()?;
             let present = all(Vec::from_iter(paths.iter().map(|path| self.stat(path)))).await?;
             for ((inside, found), present) in paths.into_iter().zip(entries).zip(present) {
-                let old = Old::new(found, Origin::Trash(within(&inside)?, None));
+                let old = Old::new(found, Origin::Trash(within(self, &inside)?, None));
                 pending.extend(is_tree(&old).then(|| inside.clone()));
                 let pair = Pair::new(Some(old), present);
                 self.pairs.insert(inside, pair);

@@ -1,5 +1,6 @@
 //! Chooses the versions that a restore brings back.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_protocol::access::hidden::MARKER_OPERATION;
@@ -8,7 +9,7 @@ use gabion_protocol::process::wall_ms;
 
 use super::Removals;
 use super::comparison::{Comparison, Old, Origin, Replaces, above, filter, known};
-use super::from_trash::{PAUSE_MS, Removal, is_directory_record};
+use super::from_trash::{PAUSE_MS, Removal, is_directory_record, order, revision};
 use super::unfinished::Undoing;
 use crate::procedures::tree::lookup::is_absent;
 use crate::procedures::tree::place::remote_below;
@@ -244,7 +245,7 @@ impl Comparison<'_> {
             !has_data && !is_directory_record(removed) && state.get(&removed.path).is_none_or(Option::is_none)
         });
         // A path keeps the last of its entries, which must be the first removal.
-        removals.sort_by_key(|(removed, _)| std::cmp::Reverse(removed.id.removed));
+        removals.sort_by_key(|removal| Reverse(order(removal)));
         for (path, version_ms) in displaced {
             let first = self.find_within(&path, Some(at_ms)).await?;
             removals.extend(
@@ -339,7 +340,7 @@ impl Comparison<'_> {
             Some((root, _)) => vec![root],
             None => self.versioned_below().await?,
         };
-        let (mut removed, mut has_replaced) = (Vec::<(i64, Option<u64>, FsPath, Old)>::new(), false);
+        let (mut removed, mut has_replaced) = (Vec::new(), false);
         for root in &roots {
             let mut choose = |path: FsPath, versions: &[Metadata]| {
                 let [newest, previous, ..] = versions else {
@@ -355,7 +356,12 @@ impl Comparison<'_> {
                         .attribute(MARKER_OPERATION)
                         .and_then(|bytes| bytes.try_into().ok());
                     let old = stored(root, &path, version, versions)?;
-                    removed.push((existed_since_ms(newest), operation.map(u64::from_be_bytes), path, old));
+                    // The revision orders the removals of one millisecond.
+                    let when = (
+                        existed_since_ms(newest),
+                        newest.revision.map_or(0, |revision| revision.changed),
+                    );
+                    removed.push((when, operation.map(u64::from_be_bytes), path, old));
                 }
                 has_replaced |= !is_marker(newest) && !is_marker(previous);
                 Ok(())
@@ -372,24 +378,26 @@ impl Comparison<'_> {
         if self.options.force && matches!(which, Removals::Last | Removals::All) && has_replaced {
             self.warn("versions do not record which operation has replaced a file; to undo that too, use --at TIME");
         }
-        removed.sort_by_key(|(removed_ms, ..)| std::cmp::Reverse(*removed_ms));
+        removed.sort_by_key(|(when, ..)| Reverse(*when));
         let operation = |(entry, _): &Removal| entry.origin.as_ref().map(|origin| origin.operation);
         let mut last = removals
             .first()
             .map(|removal| (removal.0.removed_ms, operation(removal)));
         if let Some(undoing) = continued {
             last = Some((undoing.first_ms, undoing.operation));
-        } else if let Some((removed_ms, operation, ..)) = removed.iter().find(|(_, operation, ..)| operation.is_some())
+        } else if let Some((when, operation, ..)) = removed.iter().find(|(_, operation, ..)| operation.is_some())
             && which == Removals::Last
-            && last.is_none_or(|(last_ms, _)| last_ms < *removed_ms)
+            && removals
+                .first()
+                .is_none_or(|(entry, _)| (entry.removed_ms, revision(entry)) < *when)
         {
             if last.is_some_and(|(_, other)| other != *operation) {
                 removals.clear();
             }
-            last = Some((*removed_ms, *operation));
+            last = Some((when.0, *operation));
         }
         let first_ms = removals.last().map_or(i64::MAX, |(entry, _)| entry.removed_ms);
-        removed.retain(|(removed_ms, operation, ..)| match (which, &mut last) {
+        removed.retain(|((removed_ms, _), operation, ..)| match (which, &mut last) {
             (Removals::Since(at_ms), _) => *removed_ms >= at_ms,
             (Removals::All, _) => operation.is_some(),
             (_, Some((since_ms, wanted))) if *wanted == *operation => {
@@ -402,7 +410,7 @@ impl Comparison<'_> {
         Ok(Vec::from_iter(
             removed
                 .into_iter()
-                .map(|(removed_ms, _, path, old)| (path, old, removed_ms)),
+                .map(|((removed_ms, _), _, path, old)| (path, old, removed_ms)),
         ))
     }
 

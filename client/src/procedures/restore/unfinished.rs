@@ -9,14 +9,15 @@ use gabion_protocol::process::wall_ms;
 use serde::{Deserialize, Serialize};
 
 use super::comparison::{Comparison, above, all, known};
+use super::from_trash::revision;
 use super::{Removals, Restore};
 use crate::{AttributeChange, AttributeFilter, ChangeOptions, Error, FsPath, Ino, TrashEntry};
 
 /// The attribute of the root, whose value is an [`Undoing`] in JSON **[format]**.
 const UNDOING: &str = "\0hidden:restore.undoing";
 
-/// The attribute of an entry that was preferred to others, which stay in the trash **[format]**. Its value is a JSON pair of the start
-/// of the restore and the position of the entry's removal.
+/// The attribute of an entry that was preferred to others, which stay in the trash **[format]**. Its value is a JSON list of the start
+/// of the restore, and the revision and the number of the entry's removal.
 const PREFERRED: &str = "\0hidden:restore.preferred";
 
 /// The removals that a restore has chosen **[format]**.
@@ -26,7 +27,7 @@ pub(super) struct Undoing {
     started_ms: i64,
     /// The time of the first removal.
     pub(super) first_ms: i64,
-    /// The position of the last removal.
+    /// The revision of the last removal.
     last: u64,
     /// The operation of the last removal.
     pub(super) operation: Option<u64>,
@@ -58,7 +59,7 @@ impl Undoing {
             request: request_of(which),
             started_ms: wall_ms(),
             first_ms,
-            last: last.id.removed,
+            last: revision(last),
             operation: operation_of(last),
         }
     }
@@ -66,7 +67,7 @@ impl Undoing {
     pub(super) fn includes(&self, which: Removals, entry: &TrashEntry) -> bool {
         let takes_any = matches!(which, Removals::All | Removals::Since(_));
         entry.removed_ms >= self.first_ms
-            && entry.id.removed <= self.last
+            && revision(entry) <= self.last
             && (takes_any || operation_of(entry) == self.operation)
     }
 
@@ -82,7 +83,7 @@ impl Undoing {
         };
         let mut marks = BTreeMap::from([(root.clone(), vec![set(UNDOING, serde_json::json!(self))])]);
         for entry in preferred {
-            let value = serde_json::json!([self.started_ms, entry.id.removed]);
+            let value = serde_json::json!([self.started_ms, revision(entry), entry.id.removed]);
             marks.entry(entry.path.clone()).or_default().push(set(PREFERRED, value));
         }
         marks
@@ -126,17 +127,17 @@ impl Comparison<'_> {
         let values = all(Vec::from_iter(paths.iter().map(|path| self.read_mark(path, PREFERRED)))).await?;
         let mut preferred = BTreeMap::new();
         for (path, value) in paths.into_iter().zip(values) {
-            if let Ok((started_ms, removed)) = serde_json::from_slice::<(i64, u64)>(&value)
+            if let Ok((started_ms, revision, number)) = serde_json::from_slice::<(i64, u64, u64)>(&value)
                 && started_ms == undoing.started_ms
             {
-                preferred.insert(path, removed);
+                preferred.insert(path, (revision, number));
             }
         }
         let mut passed = BTreeSet::new();
         for entry in entries {
             let has_won = |path: &FsPath| match preferred.get(path) {
-                Some(removed) if *path == entry.path => *removed != entry.id.removed,
-                Some(removed) => *removed < entry.id.removed,
+                Some((_, number)) if *path == entry.path => *number != entry.id.removed,
+                Some((removed, _)) => *removed < revision(entry),
                 None => false,
             };
             if rival_paths(&entry.path, which).iter().any(has_won) {

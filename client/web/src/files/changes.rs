@@ -45,10 +45,7 @@ impl Files {
                 which: Removals::With(ino),
             },
             (Source::Trash(ino), None) => restore::Source::Trash(TrashRef::Ino(ino)),
-            (Source::Removed(at_ms), None) => restore::Source::Trash(TrashRef::Within {
-                path,
-                at_ms: Some(at_ms),
-            }),
+            (Source::Removed(ino), None) => restore::Source::Trash(TrashRef::Through { path, ino }),
             _ => return Err(Problem::invalid("The request does not say what to restore.")),
         };
         let replaces = target.entry().is_ok_and(is_regular)

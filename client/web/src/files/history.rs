@@ -18,8 +18,8 @@ pub(crate) enum Source {
     Present,
     Version(VersionId),
     Trash(Ino),
-    /// What went to the trash together with a folder above it, at this time in milliseconds since 1970.
-    Removed(i64),
+    /// What went to the trash inside the folder with this number.
+    Removed(Ino),
 }
 
 impl Files {
@@ -58,9 +58,9 @@ impl Files {
                     .1
             }
             Source::Trash(ino) => in_trash(TrashRef::Ino(ino)).await?,
-            Source::Removed(at_ms) => {
-                let (path, at_ms) = (found.path.clone(), Some(at_ms));
-                in_trash(TrashRef::Within { path, at_ms }).await?
+            Source::Removed(ino) => {
+                let path = found.path.clone();
+                in_trash(TrashRef::Through { path, ino }).await?
             }
         };
         self.require_state(found, source, &state).map(|()| state)

@@ -37,7 +37,7 @@ fn line(found: &Found, state: &EarlierState, present: &FsPath) -> Html {
     let (path, query) = match &state.store {
         Store::Snapshot { .. } => (history::stored_path(state), String::new()),
         Store::Trash(ino) => (state.path.clone(), format!("?trash={}", ino.0)),
-        Store::TrashedDirectory(_) => (state.path.clone(), format!("?removed={}", state.time_ms)),
+        Store::TrashedDirectory(ino) => (state.path.clone(), format!("?removed={}", ino.0)),
         Store::Version(id) => (state.path.clone(), format!("?version={id}")),
     };
     let to = match (*present == state.path, query.is_empty()) {

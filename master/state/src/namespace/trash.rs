@@ -170,9 +170,8 @@ pub(crate) fn find(rows: &dyn Rows, what: &TrashRef) -> Result<(Ino, TrashRecord
     }
     let ino = match what {
         TrashRef::Ino(ino) => Some(*ino),
-        TrashRef::Within { path, at_ms } => {
-            let Found { ino, removal, .. } = trashed_trees::require(rows, path, *at_ms)?;
-            let path = path.clone();
+        TrashRef::Within { .. } | TrashRef::Through { .. } => {
+            let (Found { ino, removal, .. }, path) = locate(rows, what)?;
             return Ok((ino, TrashRecord { path, ..removal }));
         }
         TrashRef::Path(path) => match newest_of(rows, path)? {
@@ -204,16 +203,24 @@ pub(crate) fn find(rows: &dyn Rows, what: &TrashRef) -> Result<(Ino, TrashRecord
     Err(Refusal::NotInTrash { what: what.clone() }.into())
 }
 
-/// Returns the inode that `what` names and the path that it had, if the sender may restore it.
-pub(crate) fn restorable(rows: &dyn Rows, what: &TrashRef) -> Result<(Found, FsPath), ApplyError> {
-    let (found, from) = match what {
-        TrashRef::Within { path, at_ms } => (trashed_trees::require(rows, path, *at_ms)?, path.clone()),
+/// Returns the inode that `what` names and the path that it had.
+fn locate(rows: &dyn Rows, what: &TrashRef) -> Result<(Found, FsPath), ApplyError> {
+    let (found, path) = match what {
+        TrashRef::Within { path, at_ms } => (trashed_trees::search(rows, path, *at_ms)?, path),
+        TrashRef::Through { path, ino } => (trashed_trees::search_through(rows, path, *ino)?, path),
         TrashRef::Ino(_) | TrashRef::Path(_) => {
             let (ino, removal) = find(rows, what)?;
             let (from, entry) = (removal.path.clone(), None);
-            (Found { ino, entry, removal }, from)
+            return Ok((Found { ino, entry, removal }, from));
         }
     };
+    let what = TrashRef::Path(path.clone());
+    Ok((found.ok_or(Refusal::NotInTrash { what })?, path.clone()))
+}
+
+/// As [`locate`], but only if the sender may restore the inode.
+pub(crate) fn restorable(rows: &dyn Rows, what: &TrashRef) -> Result<(Found, FsPath), ApplyError> {
+    let (found, from) = locate(rows, what)?;
     require_right(rows, &from)?;
     Ok((found, from))
 }

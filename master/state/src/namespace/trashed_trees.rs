@@ -1,5 +1,7 @@
 //! Finds an entry that went to the trash together with a directory above it, and takes it out of that directory.
 
+use std::cmp::Reverse;
+
 use gabion_protocol::access::Reach;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::TrashRef;
@@ -29,6 +31,20 @@ pub(crate) struct Found {
 
 /// Returns what [`TrashRef::Within`] names, if the reader of `rows` may see it.
 pub(crate) fn search(rows: &dyn Rows, path: &FsPath, at_ms: Option<i64>) -> Result<Option<Found>, RowsError> {
+    let mut all = removals_of(rows, path, None)?.into_iter();
+    Ok(match at_ms {
+        Some(at_ms) => all.find(|found| found.removal.removed_ms >= at_ms),
+        None => all.next_back(),
+    })
+}
+
+/// Returns what [`TrashRef::Through`] names, if the reader of `rows` may see it.
+pub(crate) fn search_through(rows: &dyn Rows, path: &FsPath, ino: Ino) -> Result<Option<Found>, RowsError> {
+    Ok(removals_of(rows, path, Some(ino))?.pop())
+}
+
+/// Returns the entries that have left `path`, the oldest first. With `through`, only that inode and the entries inside it count.
+fn removals_of(rows: &dyn Rows, path: &FsPath, through: Option<Ino>) -> Result<Vec<Found>, RowsError> {
     let (now, names) = (lookup::now(rows)?, Vec::from_iter(path.names()));
     let has_history = past::reach_of_present(rows, path) == Reach::Inside;
     let mut all = Vec::new();
@@ -40,37 +56,37 @@ pub(crate) fn search(rows: &dyn Rows, path: &FsPath, at_ms: Option<i64>) -> Resu
         for (_, top) in key::scan_prefix::<TrashPathKey>(rows, &TrashPathKey::prefix(above), REMOVALS_MAX)? {
             let removal = key::require(rows, &TrashKey(top.ino))?;
             if removal.deadline > now
-                && at_ms.is_none_or(|at_ms| removal.removed_ms >= at_ms)
                 && !trash_rows::is_directory_record(rows, top.ino)?
-                && let Some((ino, entry)) = descend(rows, top.ino, &names[depth..])?
+                && let Some((ino, entry)) = descend(rows, top.ino, &names[depth..], through)?
             {
                 all.push(Found { ino, entry, removal });
             }
         }
     }
-    all.sort_by_key(|found| found.removal.removed);
-    Ok(if at_ms.is_some() {
-        all.into_iter().next()
-    } else {
-        all.pop()
-    })
+    // Within one log entry, a directory goes after its entries.
+    all.sort_by_key(|Found { removal, .. }| match &removal.origin {
+        Some(origin) => (origin.revision, Reverse(removal.path.names().count()), removal.removed),
+        None => (removal.removed.0, Reverse(0), removal.removed),
+    });
+    Ok(all)
 }
 
-/// As [`search`], but refuses the request if there is nothing.
-pub(crate) fn require(rows: &dyn Rows, path: &FsPath, at_ms: Option<i64>) -> Result<Found, ApplyError> {
-    let what = TrashRef::Path(path.clone());
-    Ok(search(rows, path, at_ms)?.ok_or(Refusal::NotInTrash { what })?)
-}
-
-fn descend(rows: &dyn Rows, mut ino: Ino, names: &[&str]) -> Result<Option<(Ino, Option<DentryKey>)>, RowsError> {
+/// Follows `names` from the directory `ino`. The way must include the inode `through`.
+fn descend(
+    rows: &dyn Rows,
+    mut ino: Ino,
+    names: &[&str],
+    mut through: Option<Ino>,
+) -> Result<Option<(Ino, Option<DentryKey>)>, RowsError> {
     let mut entry = None;
     for name in names {
+        through.take_if(|through| *through == ino);
         match key::get(rows, entry.insert(DentryKey::new(ino, name)))? {
             Some(dentry) => ino = dentry.ino,
             None => return Ok(None),
         }
     }
-    Ok(Some((ino, entry)))
+    Ok(through.is_none_or(|through| through == ino).then_some((ino, entry)))
 }
 
 /// Returns the `directory` in the trash and the path that it had. Refuses the request unless [`search`] would let its sender see it.

@@ -8,8 +8,8 @@ use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::mirrors::{MirrorAction, RoundAction};
 use gabion_protocol::messages::master::{
     AdminStateChange, AttributeChange, Change, ClientCommand as CommandIn, Edit, EditAction, FileChange, HolderCommand,
-    LinkChange, Logged, QuotaChange, RangeChanges, Seal, SnapshotChange, SpliceAt, Stage, TreeCopy, VersionAction,
-    VersionChange, WriteBack,
+    LinkChange, Logged, QuotaChange, RangeChanges, Seal, SnapshotChange, SpliceAt, Stage, TrashRef, TreeCopy,
+    VersionAction, VersionChange, WriteBack,
 };
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
@@ -226,7 +226,7 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
         Is::CopyTree(TreeCopy::GoOn { copy, .. }) => on("continue copy ", copy).access(Paths).needs_space().continues(),
 
         Is::Restore { what, to } => {
-            let rules = on("restore ", what).access(Paths).needs_space();
+            let rules = on("restore ", what).access(Paths).needs_space().needs_upgrade(matches!(what, TrashRef::Through { .. }));
             if let Some(to) = to { rules.writes(to) } else { rules }
         }
         Is::EmptyTrash { entries } => on("empty the trash", &"").access(Paths).list("trash entries", entries.len()),

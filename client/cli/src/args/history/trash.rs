@@ -44,7 +44,7 @@ programs remove a directory one file at a time, so use -r. It brings back what t
 removed there, and merges that into the existing directories.
 
 Missing parent directories come back with their owners and permissions. You can also name a path
-inside a removed directory.
+inside a removed directory, or write NUMBER:PATH to choose that directory by its number.
 
 Examples:
   # Restore a file or directory to its original path
@@ -57,7 +57,7 @@ Examples:
   gabion trash restore -r --force /photos")]
 pub(crate) struct TrashRestore {
     /// Entries to restore, given by number or by original path
-    #[arg(value_name = "WHAT", required = true, value_parser = trash_ref)]
+    #[arg(value_name = "WHAT", required = true, value_parser = restorable)]
     pub(crate) what: Vec<TrashRef>,
     /// Restore to this path instead; if it is a directory, restore into it
     #[arg(long, value_name = "PATH", value_parser = remote_path)]
@@ -96,6 +96,17 @@ pub(crate) struct TrashEmpty {
     /// Do not ask for confirmation
     #[arg(short, long, visible_alias = "yes")]
     pub(crate) force: bool,
+}
+
+/// Something in the trash, or `NUMBER:PATH` for a path inside a directory there.
+fn restorable(text: &str) -> Result<TrashRef, String> {
+    match text
+        .split_once(':')
+        .map(|(number, path)| (number.parse().map(Ino), path))
+    {
+        Some((Ok(ino), path)) => remote_path(path).map(|path| TrashRef::Through { path, ino }),
+        Some((Err(_), _)) | None => trash_ref(text),
+    }
 }
 
 /// Something in the trash: a number, or the path it was removed from.

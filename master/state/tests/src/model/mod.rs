@@ -983,7 +983,7 @@ impl Model {
                 newest(&|removal| removal.path == led)
             }),
             TrashRef::Ino(ino) => newest(&|removal| removal.id.ino == *ino),
-            TrashRef::Within { .. } => unreachable!("the model names only whole removals"),
+            TrashRef::Within { .. } | TrashRef::Through { .. } => unreachable!("the model names only whole removals"),
         };
         if let Some(newest) = found {
             (at, is_there) = (newest, true);

@@ -412,3 +412,25 @@ fn directories_that_differ_only_in_an_attribute_are_remembered_apart() {
         assert_eq!(found.attributes.extended, [("security.NTACL".to_owned(), value)]);
     }
 }
+
+#[test]
+fn an_inode_tells_the_removals_of_one_millisecond_apart() {
+    let mut world = World::new();
+    world.reach(6);
+    world.run(mkdir("/v/d")).unwrap();
+    let files = [b"1", b"2"].map(|content| {
+        world.put("/v/d/f", content).unwrap();
+        world.ino("/v/d/f")
+    });
+    let directory = world.ino("/v/d");
+    world.act("/v/d", EditAction::Trash { recursive: true }).unwrap();
+    let through = |ino| {
+        let path = path("/v/d/f");
+        let found = read::trashed(&world.machine.rows, &TrashRef::Through { path, ino });
+        found.ok().map(|found| found.id.ino)
+    };
+    assert_eq!(
+        [files[0], files[1], directory, world.ino("/v")].map(through),
+        [Some(files[0]), Some(files[1]), Some(files[1]), None]
+    );
+}

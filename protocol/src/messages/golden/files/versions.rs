@@ -83,6 +83,11 @@ fn the_requests_for_restores_keep_their_bytes() {
         after: Some((path(), 7)),
     };
     assert_eq!(encode(&query), [33, 2, b'/', b'p', 1, 2, b'/', b'p', 7]);
+    let what = master::TrashRef::Through {
+        path: path(),
+        ino: Ino(7),
+    };
+    assert_eq!(encode(&what), [3, 2, b'/', b'p', 7]);
     assert_eq!(encode(&VersionAction::RestorePart { source: Ino(9) }), [4, 9]);
     assert_eq!(encode(&VersionAction::AddMarkerWithoutTrash), [5]);
     assert_eq!(encode(&VersionAction::CheckRetention { until_ms: 3 }), [6, 6]);

@@ -32,13 +32,21 @@ pub enum TrashRef {
         /// Chooses the first removal from this time on, in milliseconds since 1970. The default is the last removal.
         at_ms: Option<i64>,
     },
+    /// One of the entries among which [`Self::Within`] chooses. Several removals can have the same time, so only this is exact.
+    /// It needs feature level 6.
+    Through {
+        /// The path that the entry had.
+        path: FsPath,
+        /// The inode of the entry, or of a directory that holds it in the trash.
+        ino: Ino,
+    },
 }
 
 impl std::fmt::Display for TrashRef {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Ino(ino) => write!(f, "{ino}"),
-            Self::Path(path) | Self::Within { path, .. } => write!(f, "{path}"),
+            Self::Path(path) | Self::Within { path, .. } | Self::Through { path, .. } => write!(f, "{path}"),
         }
     }
 }
