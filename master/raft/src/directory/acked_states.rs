@@ -12,11 +12,12 @@
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 
 use crate::types::{CommittedLeader, LogId, Vote};
 
-/// What one peer has acknowledged.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+/// What one peer has acknowledged **[format]**.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AckedState {
     /// The latest vote that the peer gave: term and candidate.
     pub(crate) voted: Option<CommittedLeader>,

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use gabion_protocol::error::ErrorCode;
 
-use crate::directory::acked_states::{AckedState, missing_state};
+use crate::directory::acked_states::missing_state;
 use crate::log::store::LogStore;
 use crate::machine::Inner;
 use crate::network::connections::{PeerConnections, Purpose};
@@ -40,11 +40,7 @@ pub(crate) async fn check(
     let asked = peers.iter().map(|(id, node)| async move {
         let answer = links.ask((*id, node), Purpose::Control, &Request::Acked, ASK);
         match answer.await {
-            Ok(Response::Acked { voted, matched }) => {
-                let voted = voted.map(Into::into);
-                let matched = matched.map(|(leader, last)| (leader.into(), last.into()));
-                Some((*id, AckedState { voted, matched }))
-            }
+            Ok(Response::Acked(known)) => Some((*id, known)),
             Ok(unexpected) => {
                 tracing::warn!(peer = id, ?unexpected, "unexpected response");
                 None

@@ -139,16 +139,15 @@ impl Client {
     /// Asks the peer for its vote, and records a vote that it gave.
     async fn ask_vote(&mut self, request: Request, option: &RPCOption) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let asked = match &request {
-            Request::Vote(ask) => Some(ask.vote()),
+            Request::Vote(ask) => Some(ask.vote),
             _ => None,
         };
         match self.ask(request, Bytes::new(), option).await? {
             Response::Vote { vote, granted, last } => {
-                let vote: Vote = vote.into();
                 if let Some(asked) = asked.filter(|_| granted) {
                     self.links.acked_states.voted(self.target, &asked);
                 }
-                Ok(VoteResponse::new(vote, last.map(Into::into), granted))
+                Ok(VoteResponse::new(vote, last, granted))
             }
             other => Err(unexpected(&other)),
         }
@@ -188,7 +187,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
     ) -> Result<AppendResult<TypeConfig>, RpcError> {
         let (message, payload) =
             Append::encode(rpc).map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))?;
-        let vote = message.vote();
+        let vote = message.vote;
         match self.ask(Request::Append(message), payload, &option).await? {
             Response::Append(answer) => self.note_answer(&vote, answer),
             other => Err(unexpected(&other)),
@@ -285,23 +284,17 @@ impl RaftNetworkV2<TypeConfig> for Client {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
         let request = Request::TransferLeader {
-            from: (*req.from_leader()).into(),
+            from: *req.from_leader(),
             to: *req.to_node_id(),
-            last: req.last_log_id().map(|id| (*id).into()),
+            last: req.last_log_id().copied(),
         };
         match self.ask(request, Bytes::new(), &option).await? {
             Response::TransferLeader(TransferAnswer::Accepted) => Ok(Ok(())),
             Response::TransferLeader(TransferAnswer::VoteChanged { expected, actual }) => {
-                Ok(Err(TransferLeaderError::VoteChanged {
-                    expected: expected.into(),
-                    actual: actual.into(),
-                }))
+                Ok(Err(TransferLeaderError::VoteChanged { expected, actual }))
             }
             Response::TransferLeader(TransferAnswer::LogNotFlushed { expected, actual }) => {
-                Ok(Err(TransferLeaderError::LogNotFlushed {
-                    expected: expected.map(Into::into),
-                    actual: actual.map(Into::into),
-                }))
+                Ok(Err(TransferLeaderError::LogNotFlushed { expected, actual }))
             }
             other => Err(unexpected(&other)),
         }

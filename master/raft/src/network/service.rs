@@ -185,8 +185,8 @@ impl Service {
             *appends = Some((frame.stream, self.start_stream(connection.clone(), frame.stream)));
         }
         let message: Append = decode(&frame.message).map_err(malformed)?;
-        check_vote(&self.log, &message.vote())?;
-        self.record_leader_contact(connection, message.vote()).await;
+        check_vote(&self.log, &message.vote)?;
+        self.record_leader_contact(connection, message.vote).await;
         let request = message.decode(&frame.payload).map_err(malformed)?;
         if let Some((_, stream)) = appends {
             // The stream ends with the first append that is not accepted; those after it are void.
@@ -241,7 +241,7 @@ impl Service {
             }),
             Request::Acked => {
                 let asker = master_id(&connection.peer().introduction)?;
-                Ok(self.links.acked_states.of(asker).into())
+                Ok(Response::Acked(self.links.acked_states.of(asker)))
             }
             Request::Space => Ok(Response::Space(self.space.room())),
             Request::HeartbeatView => Ok(Response::HeartbeatView(self.fleet.lock().heartbeat_view(monotonic()))),
@@ -265,26 +265,25 @@ impl Service {
                 self.links.take_roots(peer, held).await
             }
             Request::Vote(ask) => {
-                self.note_vote(connection, &ask.vote());
+                self.note_vote(connection, &ask.vote);
                 self.succession.vote(ask.into()).await.map_err(stopped)
             }
             Request::PreVote(ask) => self.succession.pre_vote(ask.into()).await.map_err(stopped),
             Request::Append(append) => {
-                self.record_leader_contact(connection, append.vote()).await;
+                self.record_leader_contact(connection, append.vote).await;
                 let request = append.decode(&payload).map_err(malformed)?;
                 let result = self.raft.append_entries(request).await.map_err(stopped)?;
                 Ok(Response::Append(result.into()))
             }
             Request::TransferLeader { from, to, last } => {
                 if to == self.links.local.id {
-                    self.links.survey.lock().appointed_in = Some(Vote::from(from).leader_id.term);
+                    self.links.survey.lock().appointed_in = Some(from.leader_id.term);
                 }
-                let request = TransferLeaderRequest::new(from.into(), to, last.map(Into::into));
+                let request = TransferLeaderRequest::new(from, to, last);
                 let answer = self.raft.handle_transfer_leader(request).await.map_err(stopped)?;
                 Ok(Response::TransferLeader(transfer_answer(answer)))
             }
             Request::OfferSnapshot { last, files } => {
-                let last = last.map(Into::into);
                 let have = self.receive(move |receiver, _| receiver.offer(last, files)).await?;
                 Ok(Response::Have(have))
             }
@@ -294,7 +293,6 @@ impl Service {
                 Ok(Response::PartStored)
             }
             Request::InstallSnapshot { vote, last } => {
-                let last = last.map(Into::into);
                 let received = self
                     .receive(move |receiver, machine| receiver.finish(last, &machine.snapshots))
                     .await?;
@@ -302,9 +300,9 @@ impl Service {
                     meta: received.meta(),
                     snapshot: received,
                 };
-                self.record_leader_contact(connection, vote.into()).await;
-                let response = self.raft.install_full_snapshot(vote.into(), snapshot).await;
-                let vote = response.map_err(stopped)?.vote.into();
+                self.record_leader_contact(connection, vote).await;
+                let response = self.raft.install_full_snapshot(vote, snapshot).await;
+                let vote = response.map_err(stopped)?.vote;
                 Ok(Response::Installed { vote })
             }
         }
@@ -338,13 +336,9 @@ impl Service {
 fn transfer_answer(answer: Result<(), TransferLeaderError<TypeConfig>>) -> TransferAnswer {
     match answer {
         Ok(()) => TransferAnswer::Accepted,
-        Err(TransferLeaderError::VoteChanged { expected, actual }) => TransferAnswer::VoteChanged {
-            expected: expected.into(),
-            actual: actual.into(),
-        },
-        Err(TransferLeaderError::LogNotFlushed { expected, actual }) => TransferAnswer::LogNotFlushed {
-            expected: expected.map(Into::into),
-            actual: actual.map(Into::into),
-        },
+        Err(TransferLeaderError::VoteChanged { expected, actual }) => TransferAnswer::VoteChanged { expected, actual },
+        Err(TransferLeaderError::LogNotFlushed { expected, actual }) => {
+            TransferAnswer::LogNotFlushed { expected, actual }
+        }
     }
 }

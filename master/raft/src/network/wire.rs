@@ -1,4 +1,5 @@
-//! The messages between masters **[format]**: they are Gabion's own, never openraft's types.
+//! The messages between masters **[format]**. They are Gabion's own, except for openraft's votes and log ids, whose encoding
+//! the golden tests pin.
 //!
 //! There are single requests with one response each, and one kind of stream, for appends. postcard numbers variants and
 //! fields by position, so a new variant goes last and a struct never changes. The message of an append contains the heads of
@@ -18,76 +19,7 @@ use crate::network::addresses::book::Profile;
 use crate::network::second_opinion::Attempt;
 use crate::snapshots::SnapshotFile;
 use crate::space::DiskSpace;
-use crate::types::{CommittedLeader, Entry, LogId, TypeConfig, Vote, log_id};
-
-/// The candidate or leader that a vote was for, and its term.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct LeaderDto {
-    term: u64,
-    node: u64,
-}
-
-impl From<CommittedLeader> for LeaderDto {
-    fn from(leader: CommittedLeader) -> Self {
-        Self {
-            term: leader.term,
-            node: leader.node_id,
-        }
-    }
-}
-
-impl From<LeaderDto> for CommittedLeader {
-    fn from(dto: LeaderDto) -> Self {
-        log_id(dto.term, dto.node, 0).leader_id
-    }
-}
-
-/// A vote, as openraft stores it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct VoteDto {
-    leader: LeaderDto,
-    committed: bool,
-}
-
-impl From<Vote> for VoteDto {
-    fn from(vote: Vote) -> Self {
-        Self {
-            leader: vote.leader_id.into(),
-            committed: vote.committed,
-        }
-    }
-}
-
-impl From<VoteDto> for Vote {
-    fn from(dto: VoteDto) -> Self {
-        Self {
-            leader_id: dto.leader.into(),
-            committed: dto.committed,
-        }
-    }
-}
-
-/// A log id.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct LogIdDto {
-    leader: LeaderDto,
-    index: u64,
-}
-
-impl From<LogId> for LogIdDto {
-    fn from(id: LogId) -> Self {
-        Self {
-            leader: id.leader_id.into(),
-            index: id.index,
-        }
-    }
-}
-
-impl From<LogIdDto> for LogId {
-    fn from(dto: LogIdDto) -> Self {
-        log_id(dto.leader.term, dto.leader.node, dto.index)
-    }
-}
+use crate::types::{Entry, LogId, TypeConfig, Vote};
 
 /// A request with one response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -101,20 +33,16 @@ pub(crate) enum Request {
     /// One append with one response: a heartbeat.
     Append(Append),
     /// Asks the master to stand for election at once.
-    TransferLeader {
-        from: VoteDto,
-        to: u64,
-        last: Option<LogIdDto>,
-    },
+    TransferLeader { from: Vote, to: u64, last: Option<LogId> },
     /// Announces a snapshot, and asks which bytes of it are there already.
     OfferSnapshot {
-        last: Option<LogIdDto>,
+        last: Option<LogId>,
         files: Vec<SnapshotFile>,
     },
     /// A part of a file of the announced snapshot; its bytes are the payload.
     SnapshotPart { file: u32, offset: u64, crc: u32 },
     /// Asks to install the snapshot, all parts of which were sent.
-    InstallSnapshot { vote: VoteDto, last: Option<LogIdDto> },
+    InstallSnapshot { vote: Vote, last: Option<LogId> },
     /// Asks what the sender of the request has acknowledged to have on its disk.
     Acked,
     /// Asks for the free space on the master's disk.
@@ -149,9 +77,9 @@ pub(crate) enum Response {
     },
     /// To `Vote` and `PreVote`.
     Vote {
-        vote: VoteDto,
+        vote: Vote,
         granted: bool,
-        last: Option<LogIdDto>,
+        last: Option<LogId>,
     },
     /// To `Append`, and to each append of a stream.
     Append(AppendAnswer),
@@ -162,14 +90,9 @@ pub(crate) enum Response {
     /// To `SnapshotPart`.
     PartStored,
     /// To `InstallSnapshot`: the vote that the receiver knows.
-    Installed { vote: VoteDto },
+    Installed { vote: Vote },
     /// To `Acked`.
-    Acked {
-        /// The latest vote that the asking master gave.
-        voted: Option<LeaderDto>,
-        /// The leader whose log the asking master's log has matched, and the last entry that matched.
-        matched: Option<(LeaderDto, LogIdDto)>,
-    },
+    Acked(AckedState),
     /// To `Space`.
     Space(DiskSpace),
     /// To `HeartbeatView`.
@@ -190,20 +113,12 @@ pub(crate) enum Response {
     TriedAddress(Attempt),
 }
 
-impl From<AckedState> for Response {
-    fn from(promise: AckedState) -> Self {
-        Self::Acked {
-            voted: promise.voted.map(Into::into),
-            matched: promise.matched.map(|(leader, last)| (leader.into(), last.into())),
-        }
-    }
-}
-
 /// The request for a vote.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AskVote {
-    vote: VoteDto,
-    last: Option<LogIdDto>,
+    /// The candidate's vote for itself.
+    pub(crate) vote: Vote,
+    last: Option<LogId>,
     leadership_transfer: bool,
 }
 
@@ -211,41 +126,34 @@ impl Request {
     /// Returns the sender's vote, if the request can change the Raft state of its receiver.
     pub(crate) fn vote(&self) -> Option<Vote> {
         match self {
-            Self::Vote(ask) | Self::PreVote(ask) => Some(ask.vote()),
-            Self::Append(append) => Some(append.vote()),
-            Self::TransferLeader { from: vote, .. } | Self::InstallSnapshot { vote, .. } => Some((*vote).into()),
+            Self::Vote(ask) | Self::PreVote(ask) => Some(ask.vote),
+            Self::Append(append) => Some(append.vote),
+            Self::TransferLeader { from: vote, .. } | Self::InstallSnapshot { vote, .. } => Some(*vote),
             _ => None,
         }
-    }
-}
-
-impl AskVote {
-    /// Returns the candidate's vote for itself.
-    pub(crate) fn vote(&self) -> Vote {
-        self.vote.into()
     }
 }
 
 impl From<VoteRequest<TypeConfig>> for AskVote {
     fn from(request: VoteRequest<TypeConfig>) -> Self {
         Self {
-            vote: request.vote.into(),
-            last: request.last_log_id.map(Into::into),
+            vote: request.vote,
+            last: request.last_log_id,
             leadership_transfer: request.leadership_transfer_from.is_some(),
         }
     }
 }
 
 impl From<AskVote> for VoteRequest<TypeConfig> {
-    fn from(dto: AskVote) -> Self {
-        let last_log_id = dto.last.map(LogId::from);
+    fn from(ask: AskVote) -> Self {
+        let last_log_id = ask.last;
         // The message does not name the leader that hands over. But its successor stands only with all of that leader's
         // entries, so the last entry names it.
         let author = last_log_id.map(|last| Vote::new_committed(last.leader_id.term, last.leader_id.node_id));
         Self {
-            vote: dto.vote.into(),
+            vote: ask.vote,
             last_log_id,
-            leadership_transfer_from: author.filter(|_| dto.leadership_transfer),
+            leadership_transfer_from: author.filter(|_| ask.leadership_transfer),
         }
     }
 }
@@ -253,9 +161,9 @@ impl From<AskVote> for VoteRequest<TypeConfig> {
 impl From<VoteResponse<TypeConfig>> for Response {
     fn from(response: VoteResponse<TypeConfig>) -> Self {
         Self::Vote {
-            vote: response.vote.into(),
+            vote: response.vote,
             granted: response.vote_granted,
-            last: response.last_log_id.map(Into::into),
+            last: response.last_log_id,
         }
     }
 }
@@ -266,18 +174,18 @@ pub(crate) enum TransferAnswer {
     /// The receiver stands for election.
     Accepted,
     /// The receiver knows a newer vote.
-    VoteChanged { expected: VoteDto, actual: VoteDto },
+    VoteChanged { expected: Vote, actual: Vote },
     /// The receiver's log lacks entries.
     LogNotFlushed {
-        expected: Option<LogIdDto>,
-        actual: Option<LogIdDto>,
+        expected: Option<LogId>,
+        actual: Option<LogId>,
     },
 }
 
 /// The head of an entry, whose body is a part of the payload.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct EntryHead {
-    id: LogIdDto,
+    id: LogId,
     kind: u8,
     len: u32,
 }
@@ -285,19 +193,15 @@ struct EntryHead {
 /// A request to append entries to the log; without entries it is a heartbeat, or updates the committed log id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Append {
-    vote: VoteDto,
-    previous: Option<LogIdDto>,
-    commit: Option<LogIdDto>,
+    /// The leader's vote.
+    pub(crate) vote: Vote,
+    previous: Option<LogId>,
+    commit: Option<LogId>,
     entries: Vec<EntryHead>,
     payload_crc: u32,
 }
 
 impl Append {
-    /// Returns the leader's vote.
-    pub(crate) fn vote(&self) -> Vote {
-        self.vote.into()
-    }
-
     /// Encodes openraft's request as a message and its payload.
     pub(crate) fn encode(request: AppendEntriesRequest<TypeConfig>) -> Result<(Self, Bytes), CodecError> {
         let mut heads = Vec::with_capacity(request.entries.len());
@@ -305,7 +209,7 @@ impl Append {
         for entry in &request.entries {
             let (kind, body) = codec::payload_parts(&entry.payload)?;
             heads.push(EntryHead {
-                id: entry.log_id.into(),
+                id: entry.log_id,
                 kind,
                 len: u32::try_from(body.len()).unwrap_or(u32::MAX),
             });
@@ -317,9 +221,9 @@ impl Append {
             bodies.concat().into()
         };
         let message = Self {
-            vote: request.vote.into(),
-            previous: request.prev_log_id.map(Into::into),
-            commit: request.leader_commit.map(Into::into),
+            vote: request.vote,
+            previous: request.prev_log_id,
+            commit: request.leader_commit,
             entries: heads,
             payload_crc: crc32fast::hash(&payload),
         };
@@ -345,7 +249,7 @@ impl Append {
                 return Err(CodecError::Length { what, got });
             }
             entries.push(Entry {
-                log_id: head.id.into(),
+                log_id: head.id,
                 payload: codec::payload_from(head.kind, rest.split_to(len))?,
             });
         }
@@ -353,10 +257,10 @@ impl Append {
             return Err(CodecError::Length { what, got });
         }
         Ok(AppendEntriesRequest {
-            vote: self.vote.into(),
-            prev_log_id: self.previous.map(Into::into),
+            vote: self.vote,
+            prev_log_id: self.previous,
             entries,
-            leader_commit: self.commit.map(Into::into),
+            leader_commit: self.commit,
         })
     }
 }
@@ -365,19 +269,19 @@ impl Append {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum AppendAnswer {
     /// The log matches the leader's up to this entry.
-    Matches(Option<LogIdDto>),
+    Matches(Option<LogId>),
     /// The log has another entry, or none, at this log id.
-    Conflict(LogIdDto),
+    Conflict(LogId),
     /// The receiver knows a newer vote.
-    HigherVote(VoteDto),
+    HigherVote(Vote),
 }
 
 impl From<AppendResult<TypeConfig>> for AppendAnswer {
     fn from(result: AppendResult<TypeConfig>) -> Self {
         match result {
-            Ok(last) => Self::Matches(last.map(Into::into)),
-            Err(AppendError::Conflict { log_id, hint: _ }) => Self::Conflict(log_id.into()),
-            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote.into()),
+            Ok(last) => Self::Matches(last),
+            Err(AppendError::Conflict { log_id, hint: _ }) => Self::Conflict(log_id),
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote),
         }
     }
 }
@@ -385,12 +289,9 @@ impl From<AppendResult<TypeConfig>> for AppendAnswer {
 impl From<AppendAnswer> for AppendResult<TypeConfig> {
     fn from(answer: AppendAnswer) -> Self {
         match answer {
-            AppendAnswer::Matches(last) => Ok(last.map(Into::into)),
-            AppendAnswer::Conflict(id) => Err(AppendError::Conflict {
-                log_id: id.into(),
-                hint: None,
-            }),
-            AppendAnswer::HigherVote(vote) => Err(AppendError::HigherVote(vote.into())),
+            AppendAnswer::Matches(last) => Ok(last),
+            AppendAnswer::Conflict(id) => Err(AppendError::Conflict { log_id: id, hint: None }),
+            AppendAnswer::HigherVote(vote) => Err(AppendError::HigherVote(vote)),
         }
     }
 }
@@ -402,7 +303,7 @@ mod tests {
 
     use super::*;
     use crate::space::Level;
-    use crate::types::LoggedCommand;
+    use crate::types::{LoggedCommand, log_id};
     use gabion_protocol::paths::Link;
 
     fn append() -> AppendEntriesRequest<TypeConfig> {
@@ -446,8 +347,8 @@ mod tests {
 
     #[test]
     fn golden_requests_and_responses() {
-        let vote = VoteDto::from(Vote::new(5, 2));
-        let id = LogIdDto::from(log_id(4, 3, 9));
+        let vote = Vote::new(5, 2);
+        let id = log_id(4, 3, 9);
         let ask = AskVote {
             vote,
             last: Some(id),
@@ -544,10 +445,10 @@ mod tests {
             (Response::PartStored, vec![5]),
             (Response::Installed { vote }, vec![6, 5, 2, 0]),
             (
-                Response::Acked {
-                    voted: Some(LeaderDto { term: 5, node: 2 }),
-                    matched: Some((LeaderDto { term: 4, node: 3 }, id)),
-                },
+                Response::Acked(AckedState {
+                    voted: Some(vote.leader_id),
+                    matched: Some((id.leader_id, id)),
+                }),
                 vec![7, 1, 5, 2, 1, 4, 3, 4, 3, 9],
             ),
             (

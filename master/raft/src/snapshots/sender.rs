@@ -51,7 +51,7 @@ pub(crate) async fn send(
 ) -> Result<Vote, WireError> {
     let measured = Arc::clone(snapshot);
     let files = disk_work(move || measured.files().map(<[_]>::to_vec).map_err(local)).await?;
-    let last = snapshot.applied().last.map(Into::into);
+    let last = snapshot.applied().last;
     let offer = Request::OfferSnapshot {
         last,
         files: files.clone(),
@@ -89,12 +89,9 @@ pub(crate) async fn send(
     // check comes last, so that it is not repeated for a master that is down.
     let (sent, alarm) = (Arc::clone(snapshot), alarm.clone());
     disk_work(move || sent.verify(&alarm).map_err(local)).await?;
-    let install = Request::InstallSnapshot {
-        vote: vote.into(),
-        last,
-    };
+    let install = Request::InstallSnapshot { vote, last };
     match links.ask(to, purpose, &install, WHOLE_TIMEOUT).await? {
-        Response::Installed { vote } => Ok(vote.into()),
+        Response::Installed { vote } => Ok(vote),
         other => Err(unexpected(&other)),
     }
 }
