@@ -29,5 +29,5 @@ pub use gabion_terminal::{Columns, ago, or_dash};
 pub use gabion_terminal::{progress, text, time};
 #[doc(hidden)]
 pub use output::print;
-pub use output::{Column, Format, Output, Table};
+pub use output::{Format, Output, Table};
 pub use progress::{FileProgress, Progress};

@@ -5,7 +5,7 @@
 use std::io::{self, BufWriter, Write};
 use std::str::FromStr;
 
-pub use gabion_terminal::{Column, Table};
+pub use gabion_terminal::Table;
 use serde::Serialize;
 
 use super::failure::Failure;

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use super::table::{Column, Table};
+use super::table::Table;
 use super::text;
 
 /// A table in the making, with one row for each of some items.
@@ -16,13 +16,13 @@ pub struct Columns<'a, T> {
 impl<'a, T> Columns<'a, T> {
     /// Returns a table of `items` that has no columns yet.
     pub fn of(items: &'a [T]) -> Self {
-        let table = Table::new(&[]);
+        let table = Table::default();
         Self { items, table }
     }
 
     /// Adds a column that is aligned to the left.
     pub fn words<D: Display>(self, heading: &'static str, cell: impl Fn(&'a T) -> D) -> Self {
-        self.add(Column::Words(heading), &|item| cell(item).to_string())
+        self.add(heading, false, &|item| cell(item).to_string())
     }
 
     /// Adds a column of text that comes from users or servers, with its control characters made visible.
@@ -32,7 +32,7 @@ impl<'a, T> Columns<'a, T> {
 
     /// Adds a column that is aligned to the right.
     pub fn numbers<D: Display>(self, heading: &'static str, cell: impl Fn(&'a T) -> D) -> Self {
-        self.add(Column::Numbers(heading), &|item| cell(item).to_string())
+        self.add(heading, true, &|item| cell(item).to_string())
     }
 
     /// Adds a column of numbers with so many `decimals`.
@@ -45,8 +45,9 @@ impl<'a, T> Columns<'a, T> {
         self.numbers(heading, |item| text::size_or_bytes(bytes(item), exact))
     }
 
-    fn add(mut self, heading: Column, cell: &dyn Fn(&'a T) -> String) -> Self {
-        self.table.add_column(heading, self.items.iter().map(cell));
+    fn add(mut self, heading: &str, is_right_aligned: bool, cell: &dyn Fn(&'a T) -> String) -> Self {
+        self.table
+            .add_column(heading, is_right_aligned, self.items.iter().map(cell));
         self
     }
 

@@ -7,4 +7,4 @@ pub mod text;
 pub mod time;
 
 pub use columns::{Columns, ago, or_dash};
-pub use table::{Column, Table};
+pub use table::Table;

@@ -46,7 +46,7 @@ impl Progress {
         FileProgress {
             bar: self.bars.insert_before(&self.total, bar),
             total: self.total.clone(),
-            bars: Some(self.bars.clone()),
+            bars: self.bars.clone(),
             done: AtomicU64::new(0),
         }
     }
@@ -115,22 +115,11 @@ pub struct FileProgress {
     bar: ProgressBar,
     total: ProgressBar,
     /// The bars among which it is shown.
-    bars: Option<MultiProgress>,
+    bars: MultiProgress,
     done: AtomicU64,
 }
 
 impl FileProgress {
-    /// Returns a bar for the same file that is not shown: for bytes that are only compared first.
-    #[must_use]
-    pub fn silent(&self) -> Self {
-        Self {
-            bar: ProgressBar::hidden(),
-            total: ProgressBar::hidden(),
-            bars: None,
-            done: AtomicU64::new(0),
-        }
-    }
-
     /// Adds `bytes` to the bytes done.
     pub fn advance(&self, bytes: u64) {
         self.done.fetch_add(bytes, Ordering::Relaxed);
@@ -151,9 +140,7 @@ impl Drop for FileProgress {
     fn drop(&mut self) {
         self.bar.finish_and_clear();
         // Finished bars are otherwise removed only when they are drawn, and each new one is inserted by a search of all.
-        if let Some(bars) = &self.bars {
-            bars.remove(&self.bar);
-        }
+        self.bars.remove(&self.bar);
     }
 }
 

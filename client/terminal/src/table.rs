@@ -2,17 +2,8 @@
 
 use unicode_width::UnicodeWidthStr as _;
 
-/// A column of a [`Table`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Column {
-    /// Words, aligned to the left.
-    Words(&'static str),
-    /// Numbers, aligned to the right.
-    Numbers(&'static str),
-}
-
 /// A table with a heading, two spaces between columns, and no lines: easy to read, to copy and to cut.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Table {
     columns: Vec<Cells>,
 }
@@ -42,21 +33,10 @@ impl Cells {
 }
 
 impl Table {
-    /// Creates a table with these columns and no rows.
-    #[must_use]
-    pub fn new(columns: &[Column]) -> Self {
-        let mut table = Self { columns: Vec::new() };
-        for column in columns {
-            table.add_column(*column, std::iter::empty());
-        }
-        table
-    }
-
     /// Adds a column with one cell per row.
-    pub(crate) fn add_column(&mut self, column: Column, cells: impl Iterator<Item = String>) {
-        let (Column::Words(heading) | Column::Numbers(heading)) = column;
+    pub(crate) fn add_column(&mut self, heading: &str, is_right_aligned: bool, cells: impl Iterator<Item = String>) {
         let mut new = Cells {
-            is_right_aligned: matches!(column, Column::Numbers(_)),
+            is_right_aligned,
             width: 1,
             text: String::new(),
             ends: Vec::with_capacity(1 + cells.size_hint().0),
@@ -64,21 +44,6 @@ impl Table {
         new.push(&heading.to_uppercase());
         cells.for_each(|cell| new.push(&cell));
         self.columns.push(new);
-    }
-
-    /// Adds a row with one cell per column.
-    pub fn row(&mut self, cells: impl IntoIterator<Item = String>) {
-        let mut cells = cells.into_iter().fuse();
-        let rows = self.rows();
-        for column in &mut self.columns {
-            column.push(&cells.next().unwrap_or_default());
-        }
-        for surplus in cells {
-            self.add_column(
-                Column::Words(""),
-                std::iter::repeat_n(String::new(), rows).chain([surplus]),
-            );
-        }
     }
 
     /// Whether the table has no rows.
@@ -117,14 +82,19 @@ impl std::fmt::Display for Table {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use crate::Columns;
 
     #[test]
     fn tables_are_plain_text() {
-        let mut table = Table::new(&[Column::Words("kind"), Column::Numbers("size"), Column::Words("name")]);
-        assert!(table.is_empty());
-        table.row(["file", "1.2 GiB", "größe 名"].map(str::to_owned));
-        table.row(["directory", "0 B", "b"].map(str::to_owned));
+        let table = |rows: &[[&str; 3]]| {
+            Columns::of(rows)
+                .words("kind", |row| row[0])
+                .numbers("size", |row| row[1])
+                .words("name", |row| row[2])
+                .table()
+        };
+        assert!(table(&[]).is_empty());
+        let table = table(&[["file", "1.2 GiB", "größe 名"], ["directory", "0 B", "b"]]);
         let expected = "KIND          SIZE  NAME\n\
                         file       1.2 GiB  größe 名\n\
                         directory      0 B  b\n";
@@ -133,10 +103,12 @@ mod tests {
 
     #[test]
     fn columns_stay_aligned_beside_wide_characters_and_uneven_rows() {
-        let mut table = Table::new(&[Column::Words("a"), Column::Numbers("b")]);
-        for row in [&["名名", "1"][..], &["x\ny", "22", "more"], &["z"]] {
-            table.row(row.iter().map(|cell| (*cell).to_owned()));
-        }
+        let rows = [["名名", "1", ""], ["x\ny", "22", "more"], ["z", "", ""]];
+        let table = Columns::of(&rows)
+            .words("a", |row| row[0])
+            .numbers("b", |row| row[1])
+            .words("", |row| row[2])
+            .table();
         assert_eq!(table.to_string(), "A      B\n名名   1\nx     22  more\ny\nz\n");
     }
 }

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use gabion_client::Client;
-use gabion_client::terminal::{Column, Table};
+use gabion_client::terminal::Columns;
 use gabion_protocol::output::note;
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -237,23 +237,18 @@ fn longest_gap(finished: &[Instant], (from, to): (Instant, Instant)) -> f64 {
 
 /// Returns the stalls as a table.
 pub(crate) fn table(stalls: &Stalls) -> String {
-    let mut table = Table::new(&[
-        Column::Words("stall, seconds"),
-        Column::Numbers("writer"),
-        Column::Numbers("reader"),
-    ]);
-    let (writer, reader) = (&stalls.writer, &stalls.reader);
-    for (name, share) in [("p50", 0.5), ("p90", 0.9), ("max", 1.0)] {
-        let of = |one: &Loop| format!("{:.3}", report::percentile(&one.seconds, share));
-        table.row([name.to_owned(), of(writer), of(reader)]);
-    }
-    let mut count = |name: &str, of: fn(&Loop) -> u64| {
-        table.row([name.to_owned(), of(writer).to_string(), of(reader).to_string()]);
+    let column = |one: &Loop| {
+        let seconds = [0.5, 0.9, 1.0].map(|share| format!("{:.3}", report::percentile(&one.seconds, share)));
+        let counts = [one.seconds.len() as u64, one.done, one.failed].map(|count| count.to_string());
+        [seconds, counts].concat()
     };
-    count("faults", |one| one.seconds.len() as u64);
-    count("files done", |one| one.done);
-    count("files failed", |one| one.failed);
-    table.to_string()
+    let names = ["p50", "p90", "max", "faults", "files done", "files failed"];
+    let (writer, reader) = (column(&stalls.writer), column(&stalls.reader));
+    Columns::of(&Vec::from_iter(0..names.len()))
+        .words("stall, seconds", |row| names[*row])
+        .numbers("writer", |row| &writer[*row])
+        .numbers("reader", |row| &reader[*row])
+        .text()
 }
 
 #[cfg(test)]

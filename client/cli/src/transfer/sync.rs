@@ -127,7 +127,7 @@ fn show(plan: &Transfer, sync: &Sync) -> Result<(), Failure> {
     // After a sync, the summary says what was done. With `--dry-run`, the user has asked for this list.
     print(sync.printing.output, &all, &actions, || match sync.dry_run {
         true => table(&actions),
-        false => Table::new(&[]),
+        false => Table::default(),
     })
 }
 

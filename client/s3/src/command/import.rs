@@ -5,7 +5,7 @@ use std::path::Path;
 
 use gabion_client::ErrorCode;
 use gabion_client::terminal::text::printable;
-use gabion_client::terminal::{Column, Failure, Format, Output, Table};
+use gabion_client::terminal::{Columns, Failure, Format, Output};
 use gabion_protocol::output::note;
 use serde::Serialize;
 use serde_json::json;
@@ -101,12 +101,11 @@ fn print(outcomes: &[Outcome], is_applied: bool, as_json: bool, output: &mut Out
         output.object(Format::Json, &json!({ "applied": is_applied, "keys": outcomes }))?;
         return output.flush();
     }
-    let mut table = Table::new(&["NAME", "ACTION", "NOTES"].map(Column::Words));
-    for outcome in outcomes {
-        let cells = [&outcome.access_key_id, outcome.action, &outcome.notes.join("; ")];
-        table.row(cells.map(|cell| printable(cell).into_owned()));
-    }
-    output.table(&table)?;
+    let columns = Columns::of(outcomes)
+        .names("name", |outcome| &outcome.access_key_id)
+        .words("action", |outcome| outcome.action)
+        .words("notes", |outcome| printable(&outcome.notes.join("; ")).into_owned());
+    output.table(&columns.table())?;
     output.flush()?;
     if !is_applied {
         note(format_args!("nothing was changed; add --apply to import the keys"));

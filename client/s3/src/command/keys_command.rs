@@ -7,7 +7,7 @@ use std::path::Path;
 
 use gabion_client::Client;
 use gabion_client::terminal::text::printable;
-use gabion_client::terminal::{Column, Failure, Format, Output, Table};
+use gabion_client::terminal::{Columns, Failure, Format, Output};
 use gabion_protocol::output::note;
 use gabion_protocol::process::wall_ms;
 use serde_json::{Value, json};
@@ -85,19 +85,22 @@ pub(crate) async fn run(common: &Common, command: Keys) -> Result<(), Failure> {
             output.object(Format::Json, &json!({ "keys": all }))?;
         }
         KeysVerb::List => {
-            let mut table = Table::new(&["NAME", "BUCKET", "ACCESS"].map(Column::Words));
-            for (name, key) in list(&keys).await? {
-                let access = if key.is_read_only { "read-only" } else { "read-write" };
-                let access = match key.expires_ms.map(xml_time) {
-                    Some(time) if key.has_expired(wall_ms()) => format!("expired at {time}"),
-                    Some(time) => format!("{access} until {time}"),
-                    None => access.to_owned(),
-                };
-                let buckets = if key.is_policy_only { "(by policy)" } else { "(all)" };
-                let cells = [&name, key.bucket.as_deref().unwrap_or(buckets), &access];
-                table.row(cells.map(|cell| printable(cell).into_owned()));
-            }
-            output.table(&table)?;
+            let all = Vec::from_iter(list(&keys).await?);
+            let columns = Columns::of(&all)
+                .names("name", |(name, _)| name)
+                .names("bucket", |(_, key)| {
+                    let buckets = if key.is_policy_only { "(by policy)" } else { "(all)" };
+                    key.bucket.as_deref().unwrap_or(buckets)
+                })
+                .words("access", |(_, key)| {
+                    let access = if key.is_read_only { "read-only" } else { "read-write" };
+                    match key.expires_ms.map(xml_time) {
+                        Some(time) if key.has_expired(wall_ms()) => format!("expired at {time}"),
+                        Some(time) => format!("{access} until {time}"),
+                        None => access.to_owned(),
+                    }
+                });
+            output.table(&columns.table())?;
         }
         KeysVerb::Remove { name } => {
             keys.remove(&name).await?;

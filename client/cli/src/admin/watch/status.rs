@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use gabion_client::CompactionStatus;
-use gabion_client::terminal::{Column, Columns, Failure, Format, Output, Table, ago, or_dash, text};
+use gabion_client::terminal::{Columns, Failure, Format, Output, Table, ago, or_dash, text};
 use gabion_protocol::ErrorCode;
 use gabion_protocol::health::{self, Finding, FindingRecord, Overview};
 use gabion_protocol::messages::master::{MasterInfo, OverviewParts, Program, ServerInfo, ServerInventory};
@@ -323,10 +323,11 @@ fn uptime(program: Option<&Program>) -> String {
 
 /// Returns a table of the numbers of chunks by their replicas, if there are chunks.
 fn copies(status: &Overview) -> Option<Table> {
-    let mut table = Table::new(&[Column::Numbers("live replicas"), Column::Numbers("chunks")]);
-    for (number, chunks) in status.copies.iter().enumerate().filter(|(_, chunks)| **chunks > 0) {
-        table.row([number.to_string(), chunks.to_string()]);
-    }
+    let rows = Vec::from_iter(status.copies.iter().enumerate().filter(|(_, chunks)| **chunks > 0));
+    let table = Columns::of(&rows)
+        .numbers("live replicas", |(replicas, _)| replicas)
+        .numbers("chunks", |(_, chunks)| chunks)
+        .table();
     (!table.is_empty()).then_some(table)
 }
 
