@@ -6,9 +6,9 @@
 
 use std::path::{Path, PathBuf};
 
+use gabion_protocol::ChunkId;
 use gabion_protocol::buffer::Pool;
 use gabion_protocol::messages::data::ReplicaCheck;
-use gabion_protocol::{ChunkId, ReplicaNumber};
 
 use crate::storage::{
     DirLock, DiskError, DiskIdentity, Index, Place, Record, State, check_blob, check_file, chunk_path, for_each_file,
@@ -18,7 +18,8 @@ use crate::storage::{
 const FINDINGS_MAX: usize = 10_000;
 
 /// The kind of a finding.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display(rename_all = "kebab-case")]
 pub enum FindingKind {
     /// `disk.id` is damaged or missing.
     Identity,
@@ -48,23 +49,6 @@ impl FindingKind {
     pub fn is_damage(self) -> bool {
         !matches!(self, Self::FileWithoutRecord | Self::Stranger)
     }
-
-    /// Returns the name for users and scripts.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Identity => "identity",
-            Self::Index => "index",
-            Self::Record => "record",
-            Self::Blob => "blob",
-            Self::FileMissing => "file-missing",
-            Self::FileDamaged => "file-damaged",
-            Self::Unreadable => "unreadable",
-            Self::SetAside => "set-aside",
-            Self::FileWithoutRecord => "file-without-record",
-            Self::Stranger => "stranger",
-        }
-    }
 }
 
 /// One thing that is wrong in a data directory.
@@ -74,8 +58,6 @@ pub struct Finding {
     pub kind: FindingKind,
     /// The chunk, if it is about one.
     pub chunk: Option<ChunkId>,
-    /// The number of the replica, if the record is readable.
-    pub replica: Option<ReplicaNumber>,
     /// The file, if it is about one.
     pub path: Option<PathBuf>,
     /// A description for people.
@@ -85,10 +67,6 @@ pub struct Finding {
 /// The result of checking one data directory.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Report {
-    /// The directory.
-    pub dir: PathBuf,
-    /// Its identity, if that can be read.
-    pub identity: Option<DiskIdentity>,
     /// Number of sealed chunks.
     pub sealed: u64,
     /// Number of open chunks: they were being written when the server stopped, and were never acknowledged.
@@ -104,20 +82,7 @@ pub struct Report {
 }
 
 impl Report {
-    /// Returns whether some finding is damage, listed or not.
-    #[must_use]
-    pub fn is_damaged(&self) -> bool {
-        self.damaged > 0
-    }
-
-    fn add(
-        &mut self,
-        kind: FindingKind,
-        chunk: Option<ChunkId>,
-        record: Option<&Record>,
-        path: Option<&Path>,
-        what: impl ToString,
-    ) {
+    fn add(&mut self, kind: FindingKind, chunk: Option<ChunkId>, path: Option<&Path>, what: impl ToString) {
         self.damaged += u64::from(kind.is_damage());
         if self.findings.len() >= FINDINGS_MAX {
             self.findings_more += 1;
@@ -126,7 +91,6 @@ impl Report {
         self.findings.push(Finding {
             kind,
             chunk,
-            replica: record.map(|record| record.replica),
             path: path.map(Path::to_owned),
             what: what.to_string(),
         });
@@ -145,19 +109,15 @@ pub fn verify(dir: &Path) -> Result<Report, DiskError> {
         });
     }
     let _lock = DirLock::acquire(dir)?;
-    let mut report = Report {
-        dir: dir.to_owned(),
-        ..Report::default()
-    };
+    let mut report = Report::default();
     let identity = DiskIdentity::load(dir).map_err(|error| error.to_string());
-    match identity.and_then(|identity| identity.ok_or_else(|| "the file is missing".to_owned())) {
-        Ok(identity) => report.identity = Some(identity),
-        Err(why) => report.add(FindingKind::Identity, None, None, Some(&dir.join("disk.id")), why),
+    if let Err(why) = identity.and_then(|identity| identity.ok_or_else(|| "the file is missing".to_owned())) {
+        report.add(FindingKind::Identity, None, Some(&dir.join("disk.id")), why);
     }
     let checked = Index::open_read_only(dir).and_then(|index| check_chunks(dir, &index, &mut report));
     if let Err(error) = checked {
         // Without the whole index, files without records are no finding.
-        report.add(FindingKind::Index, None, None, Some(&dir.join("index")), error);
+        report.add(FindingKind::Index, None, Some(&dir.join("index")), error);
     }
     Ok(report)
 }
@@ -166,11 +126,11 @@ pub fn verify(dir: &Path) -> Result<Report, DiskError> {
 fn check_chunks(dir: &Path, index: &Index, report: &mut Report) -> Result<(), DiskError> {
     let pool = Pool::new(4 << 20);
     for what in index.log_damage() {
-        report.add(FindingKind::Index, None, None, None, what);
+        report.add(FindingKind::Index, None, None, what);
     }
     index.for_each_record(|chunk, record| match record {
         Ok(record) => check_chunk(dir, index, &pool, chunk, &record, report),
-        Err(why) => report.add(FindingKind::Record, Some(chunk), None, None, why),
+        Err(why) => report.add(FindingKind::Record, Some(chunk), None, why),
     })?;
     for_each_file(dir, |chunk, path| {
         let (kind, what) = match chunk {
@@ -184,7 +144,7 @@ fn check_chunks(dir: &Path, index: &Index, report: &mut Report) -> Result<(), Di
                 "the chunk file is not listed in the index",
             ),
         };
-        report.add(kind, chunk, None, Some(path), what);
+        report.add(kind, chunk, Some(path), what);
         Ok(())
     })
 }
@@ -194,7 +154,7 @@ fn check_chunk(dir: &Path, index: &Index, pool: &Pool, chunk: ChunkId, record: &
         State::Open => report.open += 1,
         State::SetAside => {
             let what = "quarantined by the chunkserver because it was damaged";
-            report.add(FindingKind::SetAside, Some(chunk), Some(record), None, what);
+            report.add(FindingKind::SetAside, Some(chunk), None, what);
         }
         State::Sealed => {
             report.sealed += 1;
@@ -226,5 +186,5 @@ fn check_sealed(dir: &Path, index: &Index, pool: &Pool, chunk: ChunkId, record: 
         Ok(ReplicaCheck::Unreadable { what }) => (FindingKind::Unreadable, what),
         Err(error) => (FindingKind::Unreadable, error.to_string()),
     };
-    report.add(kind, Some(chunk), Some(record), path.as_deref(), what);
+    report.add(kind, Some(chunk), path.as_deref(), what);
 }

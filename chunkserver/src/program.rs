@@ -59,41 +59,34 @@ pub fn command() -> clap::Command {
 
 /// Runs the program with the arguments of this process, and returns its exit code.
 pub fn main() -> ExitCode {
-    let arguments = Arguments::parse();
-    let config = match Config::load(arguments.config.as_deref(), &arguments.set) {
-        Ok(config) => config,
-        Err(error) => return settings_failed(&error),
-    };
+    let (Ok(code) | Err(code)) = run(&Arguments::parse());
+    code
+}
+
+/// Does what `arguments` ask for. An error has been reported already, so it is just the exit code.
+fn run(arguments: &Arguments) -> Result<ExitCode, ExitCode> {
+    let config = Config::load(arguments.config.as_deref(), &arguments.set).map_err(settings_failed)?;
     if arguments.print_config {
-        return print(&config);
+        return Ok(print(&config));
     }
     if arguments.probe {
-        return gabion_status::probe(&config.http_settings());
+        return Ok(gabion_status::probe(&config.http_settings()));
     }
-    let key = match config.key() {
-        Ok(key) => key,
-        Err(error) => return settings_failed(&error.into()),
-    };
+    let key = config.key().map_err(settings_failed)?;
     if arguments.check_config {
-        if let Err(error) = config.http_settings().check() {
-            return failed(&error);
-        }
-        let warnings = match storage::inspect(&config.dirs, config.allow_shared_disks) {
-            Ok(warnings) => warnings.into_iter().chain(config.loopback_warning()),
-            Err(error) => return failed(&error.to_wire()),
-        };
+        config.http_settings().check().map_err(failed)?;
+        let warnings = storage::inspect(&config.dirs, config.allow_shared_disks).map_err(failed)?;
+        let warnings = warnings.into_iter().chain(config.loopback_warning());
         let mut lines: Vec<_> = warnings.map(|warning| format!("warning: {warning}")).collect();
         let server = format!("chunkserver {}", config.name);
         lines.push(describe_checked(&server, key.cluster, arguments.config.as_deref()));
-        return end(&lines.join("\n"), 0);
+        return Ok(end(&lines.join("\n"), 0));
     }
     process::init_logging();
     process::abort_on_panic();
     if let Some(dir) = &arguments.adopt_disk {
-        return match storage::adopt(&config.dirs, key.cluster, dir) {
-            Ok(_) => ExitCode::SUCCESS,
-            Err(error) => failed(&error.to_wire()),
-        };
+        storage::adopt(&config.dirs, key.cluster, dir).map_err(failed)?;
+        return Ok(ExitCode::SUCCESS);
     }
     process::warn_of_slow_checksums();
     if let Some(warning) = config.loopback_warning() {
@@ -103,17 +96,12 @@ pub fn main() -> ExitCode {
     if let Ok(text) = toml::to_string(&config) {
         tracing::info!(files, config = %text.replace('\n', " "), "starting");
     }
-    let runtime = match tokio::runtime::Builder::new_multi_thread()
+    let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(process::byte_threads())
         .enable_all()
         .build()
-    {
-        Ok(runtime) => runtime,
-        Err(error) => {
-            tracing::error!(%error, "cannot start the async runtime");
-            return ExitCode::FAILURE;
-        }
-    };
+        .inspect_err(|error| tracing::error!(%error, "cannot start the async runtime"))
+        .or(Err(ExitCode::FAILURE))?;
     let result = runtime.block_on(Box::pin(async {
         let server = Server::open(&config, key).await?;
         let mut requested = Box::pin(process::stop_requested());
@@ -136,13 +124,9 @@ pub fn main() -> ExitCode {
         });
         server.run(stop).await
     }));
-    match result {
-        Ok(()) => {
-            tracing::info!("stopped");
-            ExitCode::SUCCESS
-        }
-        Err(error) => failed(&error),
-    }
+    result.map_err(failed)?;
+    tracing::info!("stopped");
+    Ok(ExitCode::SUCCESS)
 }
 
 fn print(config: &Config) -> ExitCode {
@@ -156,7 +140,8 @@ fn print(config: &Config) -> ExitCode {
 }
 
 /// Reports a configuration that cannot be used. The exit code is 6 for the key, 3 for a missing file, and 2 for wrong settings.
-fn settings_failed(error: &SettingsError) -> ExitCode {
+fn settings_failed(error: impl Into<SettingsError>) -> ExitCode {
+    let error = error.into();
     let (name, code) = match error {
         SettingsError::Key(_) => ("WRONG_KEY", 6),
         SettingsError::Load(ConfigError::Read { .. }) => ("NOT_FOUND", 3),
@@ -165,7 +150,8 @@ fn settings_failed(error: &SettingsError) -> ExitCode {
     end(&format!("error[{name}]: {error}"), code)
 }
 
-fn failed(error: &WireError) -> ExitCode {
+fn failed(error: impl Into<WireError>) -> ExitCode {
+    let error = error.into();
     end(&error.report(), process::exit_code(error.code))
 }
 

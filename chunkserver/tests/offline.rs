@@ -52,12 +52,11 @@ async fn a_clean_directory_is_clean_and_each_damage_has_its_name() {
     std::fs::File::create(dir.path().join("data/00/0-1-7")).unwrap();
     let report = verify(dir.path()).unwrap();
     assert_eq!(report.findings[0].chunk, Some(chunk(1)));
-    assert_eq!(report.findings[0].replica, Some(new_chunk(1).replica));
     let found: Vec<_> = report.findings.iter().map(|finding| finding.kind).collect();
     assert_eq!(found[2..], [FindingKind::Stranger, FindingKind::FileWithoutRecord]);
     overwrite(&dir.path().join("disk.id"), 20);
     assert_eq!(kinds(dir.path())[0], FindingKind::Identity);
-    assert!(verify(dir.path()).unwrap().is_damaged());
+    assert!(verify(dir.path()).unwrap().damaged > 0);
 }
 
 #[gabion_simulated_kernel::test]

@@ -29,7 +29,8 @@ impl Code {
     }
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, derive_more::Display)]
+#[display("{message}")]
 pub(crate) struct Status {
     pub(crate) code: Code,
     pub(crate) message: String,
@@ -39,12 +40,6 @@ impl Status {
     /// Returns whether the cluster has refused the key, or lacks what was asked for.
     pub(crate) fn is_out_of_reach(&self) -> bool {
         matches!(self.code, Code::PermissionDenied | Code::NotFound)
-    }
-}
-
-impl fmt::Display for Status {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
     }
 }
 

@@ -42,13 +42,12 @@ impl Failure {
     /// A failure that names the options for HTTPS and for plain HTTP.
     #[doc(hidden)]
     pub fn unless_loopback(address: std::net::SocketAddr) -> Result<(), Self> {
-        match address.ip().to_canonical().is_loopback() {
-            true => Ok(()),
-            false => Err(Self::usage(
+        address.ip().to_canonical().is_loopback().ok_or_else(|| {
+            Self::usage(
                 format!("other machines can reach {address}, and the traffic would not be encrypted"),
                 "add --tls-certificate and --tls-key, or --allow-http if you trust the network",
-            )),
-        }
+            )
+        })
     }
 
     /// Creates a failure that this machine found, with a code of the cluster's table.

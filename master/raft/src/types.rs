@@ -12,28 +12,18 @@ use gabion_protocol::MasterId;
 use gabion_state::{LogAt, Reply};
 
 /// An encoded command. Raft never decodes it, so it is encoded only once, by the code that proposes it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
+#[display("command of {} bytes", _0.len())]
 pub struct LoggedCommand(pub Bytes);
 
-impl std::fmt::Display for LoggedCommand {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "command of {} bytes", self.0.len())
-    }
-}
-
 /// The addresses of a master **[format]**: the log stores them with each membership.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, derive_more::Display)]
+#[display("raft {raft_address}, clients {client_address}")]
 pub struct MasterNode {
     /// `host:port` to which other masters connect.
     pub raft_address: String,
     /// `host:port` to which clients and chunkservers connect.
     pub client_address: String,
-}
-
-impl std::fmt::Display for MasterNode {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "raft {}, clients {}", self.raft_address, self.client_address)
-    }
 }
 
 openraft::declare_raft_types!(

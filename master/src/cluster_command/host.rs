@@ -1,6 +1,5 @@
 //! A machine, as an operator names it.
 
-use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use gabion_protocol::WireError;
@@ -11,7 +10,7 @@ use super::invalid;
 const NAME_BYTES_MAX: usize = 253;
 
 /// A host name in lower case, or an IP address. As text it is safe as a file name and as a word of a shell command.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 pub(super) enum Host {
     Name(String),
     Ip(IpAddr),
@@ -77,15 +76,6 @@ impl Host {
         match self {
             Self::Ip(IpAddr::V6(ip)) => format!("[{ip}]:{port}"),
             _ => format!("{self}:{port}"),
-        }
-    }
-}
-
-impl fmt::Display for Host {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Name(name) => name.fmt(f),
-            Self::Ip(ip) => ip.fmt(f),
         }
     }
 }

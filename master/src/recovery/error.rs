@@ -10,7 +10,8 @@ use gabion_raft::store::StoreError;
 use gabion_state::rows::RowsError;
 
 /// Why a restore or a verification has failed.
-#[derive(Debug)]
+#[derive(Debug, derive_more::From)]
+#[from(BackupError, WireError)]
 pub(super) struct Failed(pub(super) WireError);
 
 impl From<StartError> for Failed {
@@ -48,17 +49,5 @@ impl From<StoreError> for Failed {
 impl From<RowsError> for Failed {
     fn from(error: RowsError) -> Self {
         StartError::from(error).into()
-    }
-}
-
-impl From<BackupError> for Failed {
-    fn from(error: BackupError) -> Self {
-        Self(error.into())
-    }
-}
-
-impl From<WireError> for Failed {
-    fn from(error: WireError) -> Self {
-        Self(error)
     }
 }

@@ -46,17 +46,13 @@ pub(crate) async fn run(context: &Context, list: List) -> Result<(), Failure> {
 }
 
 /// A path to list.
+#[derive(derive_more::Display)]
+#[display("{}", path.as_str())]
 struct Root {
     path: FsPath,
     /// Whether a symlink is shown itself, and not the directory that it leads to. As with `ls`, this is so with `-l` or
     /// `-d`, unless the path ends in a slash.
     is_kept: bool,
-}
-
-impl std::fmt::Display for Root {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(self.path.as_str())
-    }
 }
 
 /// Adds the entries to show for `root`.

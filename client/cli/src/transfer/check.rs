@@ -55,10 +55,7 @@ pub(crate) async fn run(context: &Context, check: Check) -> Result<(), Failure> 
         .with("differences", &findings);
     print(check.printing.output, &report, &findings, || table(&findings))?;
     context.say(&summary(&comparison.counts, &findings));
-    match findings.is_empty() {
-        true => Ok(()),
-        false => Err(Failure::Told { exit_code: PARTIAL }),
-    }
+    findings.is_empty().ok_or(Failure::Told { exit_code: PARTIAL })
 }
 
 fn word(difference: Difference) -> &'static str {

@@ -123,10 +123,7 @@ pub(super) fn finish(report: Report, verb: &str, replicated: Option<&Totals>) ->
     }
     each::finish(report.outcome.into(), "file", verb)?;
     replicated.map_or(Ok(()), Totals::check_degraded)?;
-    match report.warnings.is_empty() {
-        true => Ok(()),
-        false => Err(Failure::Told { exit_code: PARTIAL }),
-    }
+    report.warnings.is_empty().ok_or(Failure::Told { exit_code: PARTIAL })
 }
 
 /// Ends an upload or download: prints the files for programs, and a summary for people.

@@ -28,10 +28,10 @@ impl Element {
     }
 
     pub(super) fn require_no_text(&self) -> S3Result {
-        match self.text.trim_ascii().is_empty() {
-            true => Ok(()),
-            false => Err(malformed(format_args!("{} must contain elements, not text", self.name))),
-        }
+        self.text
+            .trim_ascii()
+            .is_empty()
+            .ok_or_else(|| malformed(format_args!("{} must contain elements, not text", self.name)))
     }
 
     /// Fails if the element holds text, or an element whose name is not among `names`.

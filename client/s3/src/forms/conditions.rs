@@ -98,10 +98,7 @@ impl Checker<'_> {
             }
             _ => return Err(unsupported()),
         };
-        match holds {
-            true => Ok(()),
-            false => Err(denied(&format!("Policy Condition failed: {condition}"))),
-        }
+        holds.ok_or_else(|| denied(&format!("Policy Condition failed: {condition}")))
     }
 
     /// Returns the value that a condition on `name` is compared with. That of a missing field is empty.

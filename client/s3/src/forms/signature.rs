@@ -66,13 +66,12 @@ impl<'a> Claim<'a> {
                 .signing_key(secret)
                 .has_signed(self.policy, &self.signature.to_ascii_lowercase()),
         };
-        match is_valid {
-            true => Ok(()),
-            false => Err(s3_error!(
+        is_valid.ok_or_else(|| {
+            s3_error!(
                 SignatureDoesNotMatch,
                 "The signature does not match the form's policy. Check your secret key."
-            )),
-        }
+            )
+        })
     }
 }
 

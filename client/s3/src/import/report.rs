@@ -19,7 +19,8 @@ use super::args::Arguments;
 const PROGRESS_PERIOD: Duration = Duration::from_secs(5);
 
 /// What a line of the report is about.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
+#[display(rename_all = "lowercase")]
 pub(super) enum Finding {
     /// Something is not copied, or not as it is.
     Omitted,
@@ -81,12 +82,7 @@ impl Report {
 
     /// Prints a line about `subject`, which is a key or a setting.
     pub(super) fn add(&self, finding: Finding, subject: &str, text: &str) {
-        let word = match finding {
-            Finding::Omitted => "omitted",
-            Finding::Public => "public",
-            Finding::Gone => "gone",
-            Finding::Note => "note",
-        };
+        let word = finding.to_string();
         self.count(|totals| totals.omitted += u64::from(finding == Finding::Omitted));
         let line = format!("{word:7}  {}: {}", printable(subject), printable(text));
         self.print(&line, &json!({"finding": word, "subject": subject, "text": text}));

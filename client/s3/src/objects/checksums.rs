@@ -171,16 +171,15 @@ impl Checksum {
     /// Fails with `BadDigest` unless the client has `sent` this checksum. It may leave out the number of parts.
     pub(crate) fn verify(&self, sent: &Self) -> S3Result {
         let is_same = self.value == sent.value || self.value.split('-').next() == Some(&sent.value);
-        match self.algorithm == sent.algorithm && is_same {
-            true => Ok(()),
-            false => Err(s3_error!(
+        (self.algorithm == sent.algorithm && is_same).ok_or_else(|| {
+            s3_error!(
                 BadDigest,
                 "The {} checksum of the received data is {}, but the request specified {:?}.",
                 self.algorithm.name(),
                 self.value,
                 sent.value
-            )),
-        }
+            )
+        })
     }
 
     pub(crate) fn bytes(&self, algorithm: Algorithm) -> Option<Vec<u8>> {

@@ -92,11 +92,11 @@ impl Screen {
     }
 
     pub(crate) fn check_version_2(&self) -> S3Result {
-        self.allows_version_2.then_some(()).ok_or_else(unsupported_mechanism)
+        self.allows_version_2.ok_or_else(unsupported_mechanism)
     }
 
     pub(crate) fn check_anonymous(&self) -> S3Result {
-        self.allows_anonymous.then_some(()).ok_or_else(|| {
+        self.allows_anonymous.ok_or_else(|| {
             s3_error!(
                 AccessDenied,
                 "The request is not signed, and this gateway runs without --allow-anonymous. Run `gabion serve s3 keys \

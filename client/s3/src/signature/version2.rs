@@ -81,14 +81,14 @@ impl Claim {
 
     /// Fails with `SignatureDoesNotMatch` unless the request was signed with `secret`.
     pub(crate) fn verify(&self, secret: &str) -> S3Result {
-        match self.texts.iter().any(|text| is_valid(secret, text, &self.signature)) {
-            true => Ok(()),
-            false => Err(s3_error!(
+        let is_signed = self.texts.iter().any(|text| is_valid(secret, text, &self.signature));
+        is_signed.ok_or_else(|| {
+            s3_error!(
                 SignatureDoesNotMatch,
                 "The signature does not match. Check your secret key. A signature of version 2 also covers the \
                  Content-Type, so the request must have the same one that was signed."
-            )),
-        }
+            )
+        })
     }
 }
 

@@ -153,9 +153,6 @@ impl<'a> Merger<'a> {
     }
 
     fn take_if(&mut self, is_wanted: impl FnOnce(&FsPath) -> bool) -> Option<TreeChange> {
-        match is_wanted(&self.entries.front()?.path) {
-            true => self.entries.pop_front(),
-            false => None,
-        }
+        self.entries.pop_front_if(|first| is_wanted(&first.path))
     }
 }

@@ -51,7 +51,7 @@ pub(super) struct FoundFile {
 }
 
 /// The files with the highest inode numbers that fit the memory limit. One file is kept however large it is.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct FoundFiles {
     pub(super) files: BTreeMap<Ino, FoundFile>,
     /// The highest inode that was left out. It and all below it need another scan.
@@ -212,12 +212,8 @@ impl FoundFile {
 impl FoundFiles {
     pub(super) fn new(memory_max: u64) -> Self {
         Self {
-            files: BTreeMap::new(),
-            left_out: None,
-            lost_stripes: Vec::new(),
-            intact: ChunkSet::default(),
-            memory: 0,
             memory_max,
+            ..Self::default()
         }
     }
 

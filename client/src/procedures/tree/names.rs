@@ -30,7 +30,7 @@ pub(crate) fn stored(local: &OsStr) -> (String, Option<(String, Vec<u8>)>) {
         }
         _ => {
             let digest = Sha256::digest(local.as_bytes());
-            let hash = String::from_iter(digest[..16].iter().map(|byte| format!("{byte:02x}")));
+            let hash = gabion_protocol::keys::hex(&digest[..16]);
             let name = format!("{MARK}{}~{hash}", cut(&local.to_string_lossy(), SHOWN_BYTES));
             (
                 name,

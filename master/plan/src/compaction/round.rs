@@ -65,7 +65,7 @@ pub fn load(length: u64) -> usize {
 }
 
 /// The reason why a compaction cannot begin.
-#[derive(Debug)]
+#[derive(Debug, derive_more::From)]
 pub(super) enum Obstacle {
     /// Other compactions must end first.
     Queue,
@@ -73,12 +73,6 @@ pub(super) enum Obstacle {
     Servers,
     /// The rows cannot be read.
     Rows(RowsError),
-}
-
-impl From<RowsError> for Obstacle {
-    fn from(error: RowsError) -> Self {
-        Self::Rows(error)
-    }
 }
 
 /// A round in progress.

@@ -28,7 +28,7 @@ const LINGER: Duration = Duration::from_secs(10);
 /// The number of groups of directories for which the last change is recorded. A collision can only refuse a lease.
 const STRIPES: usize = 4096;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Table {
     subscriptions: BTreeMap<SubscriptionId, Subscription>,
     processes: BTreeMap<Incarnation, SubscriptionId>,
@@ -55,16 +55,11 @@ impl Table {
     /// Creates a table that sees the commands after the log index `floor`. The `subscribers` may have any lease of an earlier leader.
     pub(super) fn new(subscribers: Vec<(Incarnation, Revision)>, ids: RandomState, floor: u64, now: Duration) -> Self {
         let mut table = Self {
-            subscriptions: BTreeMap::new(),
-            processes: BTreeMap::new(),
             ids,
-            tree: Tree::default(),
-            unsettled: Unsettled::default(),
-            contention: Contention::default(),
-            grants: 0,
             changed: vec![0; STRIPES],
             moved: vec![0; STRIPES],
             floor,
+            ..Self::default()
         };
         subscribers
             .into_iter()

@@ -190,7 +190,7 @@ fn verify_chunkserver(directory: &Path) -> Result<Report, Failure> {
     for finding in found.findings {
         let path = finding.path.map(|path| path.display().to_string());
         report.add(Finding {
-            place: finding.kind.name().to_owned(),
+            place: finding.kind.to_string(),
             object: finding.chunk.map(|chunk| chunk.to_string()).or(path),
             what: finding.what,
             is_damage: finding.kind.is_damage(),

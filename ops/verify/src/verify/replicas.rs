@@ -27,8 +27,9 @@ use super::{Severity, cell, remote_path};
 const RELOCATIONS_MAX: u32 = 1000;
 
 /// What is wrong with a replica or chunk.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, derive_more::Display)]
 #[serde(rename_all = "snake_case")]
+#[display(rename_all = "lowercase")]
 pub enum Kind {
     /// Bytes do not match their checksum, or the file is too short.
     Damaged,
@@ -41,6 +42,7 @@ pub enum Kind {
     /// The server does not have the replica.
     Missing,
     /// The masters know fewer replicas than wanted.
+    #[display("too few")]
     TooFew,
     /// The server or the masters could not be asked.
     Unchecked,
@@ -51,18 +53,6 @@ impl Kind {
         match self {
             Self::Damaged | Self::Differs | Self::Unsealed | Self::Unreadable => Severity::Damaged,
             Self::Missing | Self::TooFew | Self::Unchecked => Severity::Incomplete,
-        }
-    }
-
-    fn word(self) -> &'static str {
-        match self {
-            Self::Damaged => "damaged",
-            Self::Differs => "differs",
-            Self::Unsealed => "unsealed",
-            Self::Unreadable => "unreadable",
-            Self::Missing => "missing",
-            Self::TooFew => "too few",
-            Self::Unchecked => "unchecked",
         }
     }
 
@@ -409,7 +399,7 @@ fn classify(verdict: &ReplicaCheck, length: u64, crc: u32) -> Option<(Kind, Stri
 
 fn table(findings: &[Finding]) -> Table {
     Columns::of(findings)
-        .words("kind", |finding| finding.kind.word())
+        .words("kind", |finding| finding.kind)
         .words("server", |finding| cell(finding.server.as_deref()))
         .words("chunk", |finding| cell(finding.chunk.as_deref()))
         .names("file", |finding| &finding.path)

@@ -125,7 +125,7 @@ fn space(overview: &Overview, capacity: Capacity) -> Html {
         capacity.bytes_free
     };
     html! {
-        section.(tone.class()) {
+        section.(tone) {
             h2 { "Space" }
             b { (size(free)) " free for new files" }
             progress max="100" value=(used) aria-label="used" {}

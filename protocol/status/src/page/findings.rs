@@ -84,7 +84,7 @@ pub(crate) fn help(check: &Check, overview: &Overview) -> Page {
 fn in_full(group: &Group<'_>, details_max: usize) -> Html {
     let (finding, worst) = (group.cause, group.worst);
     html! {
-        article.(tone(worst).class()) {
+        article.(tone(worst)) {
             (headline(finding))
             @for line in finding.details.iter().take(details_max) { (aside(line)) }
             @if finding.details.len() > details_max {

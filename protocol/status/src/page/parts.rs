@@ -7,24 +7,14 @@ use gabion_protocol::messages::master::Program;
 use gabion_protocol::text::{printable, rough_span, size};
 use maud::{Html, html};
 
-/// How good or bad something is. The style gives each a colour and a shape.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+/// How good or bad something is. Its text is the class for which the style has a colour and a shape.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display(rename_all = "lowercase")]
 pub(super) enum Tone {
     Ok,
     Note,
     Warning,
     Error,
-}
-
-impl Tone {
-    pub(super) fn class(self) -> &'static str {
-        match self {
-            Self::Ok => "ok",
-            Self::Note => "note",
-            Self::Warning => "warning",
-            Self::Error => "error",
-        }
-    }
 }
 
 impl From<Severity> for Tone {
@@ -39,12 +29,12 @@ impl From<Severity> for Tone {
 
 /// Returns the head of a page.
 pub(super) fn banner(tone: Tone, headline: &str, below: &str) -> Html {
-    html! { div.banner.(tone.class()) { h1.state { (printable(headline)) } p { (printable(below)) } } }
+    html! { div.banner.(tone) { h1.state { (printable(headline)) } p { (printable(below)) } } }
 }
 
 /// Returns `words` with the colour and shape of `tone`.
 pub(super) fn state(tone: Tone, words: &str) -> Html {
-    html! { span.state.(tone.class()) { (printable(words)) } }
+    html! { span.state.(tone) { (printable(words)) } }
 }
 
 /// Returns `text`, small and on a line of its own.

@@ -37,18 +37,12 @@ const PATIENCE: Duration = Duration::from_secs(5);
 pub(super) struct Ticket(u64);
 
 /// The requests that can share a turn.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::From)]
 pub(in crate::storage) enum Stream {
     /// The writes or the sequential reads of one chunk.
     Chunk(ChunkId),
     /// The seals of all chunks that have a file. They share their flushes, and no bulk data pulls the head away between those.
     Seals,
-}
-
-impl From<ChunkId> for Stream {
-    fn from(chunk: ChunkId) -> Self {
-        Self::Chunk(chunk)
-    }
 }
 
 #[derive(Debug)]

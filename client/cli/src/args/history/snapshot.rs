@@ -7,16 +7,11 @@ use super::schedule::{Schedule, long_span};
 use crate::args::common::{Printing, PrintingSizes, remote_path};
 
 /// A snapshot as the user writes it: `PATH@NAME`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("{directory}@{name}")]
 pub(crate) struct SnapshotName {
     pub(crate) directory: FsPath,
     pub(crate) name: String,
-}
-
-impl std::fmt::Display for SnapshotName {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}@{}", self.directory, self.name)
-    }
 }
 
 #[derive(Debug, Subcommand)]

@@ -8,23 +8,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 /// What has happened to a finding.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
+#[display(rename_all = "lowercase")]
 pub(super) enum Change {
     Began,
     Worsened,
     Ended,
     Test,
-}
-
-impl Change {
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Self::Began => "began",
-            Self::Worsened => "worsened",
-            Self::Ended => "ended",
-            Self::Test => "test",
-        }
-    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,7 +51,7 @@ impl Notification {
         let escaped = self.text().replace('&', "&amp;");
         let document = json!({
             "schema": SCHEMA,
-            "event": self.change.name(),
+            "event": self.change.to_string(),
             "cluster": cluster.to_string(),
             "time": text::rfc3339(self.time_ms),
             "text": escaped.replace('<', "&lt;").replace('>', "&gt;"),

@@ -24,7 +24,7 @@ impl Drop for Shell {
 pub(super) async fn run(command: &str, notification: &Notification, json: &str) -> Result<(), String> {
     let child = Command::new("/bin/sh")
         .args(["-c", command])
-        .env("GABION_EVENT", notification.change.name())
+        .env("GABION_EVENT", notification.change.to_string())
         .env("GABION_FINDING", &notification.finding.code)
         .env("GABION_SEVERITY", notification.finding.severity.name())
         .env("GABION_TEXT", notification.text())

@@ -207,7 +207,7 @@ mod tests {
             let mut sent = Vec::new();
             while let Some(next) = self.next().cloned() {
                 self.delivered(&next);
-                sent.push(format!("{} {}", next.change.name(), next.finding.code));
+                sent.push(format!("{} {}", next.change, next.finding.code));
             }
             sent
         }
