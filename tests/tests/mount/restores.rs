@@ -65,6 +65,11 @@ fn a_tree_comes_back_as_it_was() {
         chmod 755 y/top; cp -p y/docs/b y/new; mv y/new y/top; quiet trash restore /y/top; [ $(stat -c %a y/top) = 755 ]
         gabion versions enable /y; was=$(state /y); at=$(now); mv y/docs y/moved
         gabion versions restore /y --at $at --delete; [ "$(state /y)" = "$was" ]; gabion versions rm --all /y"#,
+        // Empty directories that were renamed before and after the time, and a new one that has taken a name
+        r#"gabion mkdir -p /z/top/{a/sub,b,early}; gabion versions enable /z/top; mv z/top/early z/top/c
+        was=$(state /z/top); at=$(now); cd z/top; mv a/sub a/other; mv a d; mv b d/b; mv c e; mv e c; mv c f; mkdir a
+        cd $M; mv z/top z/renamed; gabion versions restore /z/renamed --at $at --delete; [ "$(state /z/renamed)" = "$was" ]
+        gabion versions rm --all /z/renamed"#,
         // A replaced file changes places with the present one.
         r#"echo old > p; echo new | gabion upload -f - /p; quiet trash restore /p; [ $(cat p) = old ]
         quiet trash restore /p; [ $(cat p) = new ]"#,

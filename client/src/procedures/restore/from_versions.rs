@@ -4,17 +4,16 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_protocol::access::hidden::MARKER_OPERATION;
-use gabion_protocol::messages::master::{Computed, HistoryPart};
-use gabion_protocol::process::wall_ms;
+use gabion_protocol::messages::master::HistoryPart;
 
 use super::Removals;
-use super::comparison::{Comparison, Old, Origin, Replaces, above, filter, known};
+use super::comparison::{Comparison, Old, Origin, Replaces, above, filter, known, rebase};
 use super::from_trash::{PAUSE_MS, Removal, is_directory_record, order, revision};
 use super::unfinished::Undoing;
 use crate::procedures::tree::lookup::is_absent;
 use crate::procedures::tree::place::remote_below;
 use crate::versions::{VERSIONS_DIRECTORY, VersionId, VersionPage, Versioning, archived_path, existed_since_ms};
-use crate::{AttributeFilter, Error, ErrorCode, FsPath, Ino, KeptIn, KeyQuery, Metadata, Walk};
+use crate::{Error, ErrorCode, FsPath, Ino, KeptIn, KeyQuery, Metadata, Walk};
 
 fn is_marker(version: &Metadata) -> bool {
     version.version_info().is_some_and(|info| info.is_marker)
@@ -206,7 +205,7 @@ impl Comparison<'_> {
             ));
         }
         self.add_from_trash(&mut state, displaced, at_ms).await?;
-        self.add_unversioned(&mut state, &directories, at_ms).await?;
+        self.add_unversioned(&mut state, &root, &directories, at_ms).await?;
         self.add_forgotten_directories(&mut state, at_ms, Some(at_ms)).await?;
         if state.values().all(Option::is_none)
             && !self
@@ -271,26 +270,33 @@ impl Comparison<'_> {
     }
 
     /// Adds the present entries that have no versions, such as directories. Their modification time tells whether they existed at
-    /// `at_ms`. The `directories` did in any case.
+    /// `at_ms`. The `directories` did in any case. `root` is the versioned directory.
     async fn add_unversioned(
         &self,
         state: &mut BTreeMap<FsPath, Option<Old>>,
+        root: &FsPath,
         directories: &BTreeSet<FsPath>,
         at_ms: i64,
     ) -> Result<(), Error> {
+        // Versions move with their versioned directory, so only the renames inside it count.
+        let root_then = self.path_at(root, at_ms).await?;
         let mut walk = Walk::new(self.client.clone(), self.source.clone());
         while let Some(next) = walk.next().await {
             let Some((path, entry)) = known(next)? else { continue };
             let mut existed = entry.modified_ms <= at_ms || directories.contains(&path);
             if existed
                 && entry.is_directory()
-                && !directories.contains(&path)
-                && let Some((former, found)) = self.renamed_since(&path, at_ms).await?
+                && let Some(root_then) = &root_then
             {
-                existed = false;
-                state
-                    .entry(former)
-                    .or_insert_with(|| Some(Old::new(found, Origin::Described)));
+                let then = self.path_at(&path, at_ms).await?.filter(|then| root_then.holds(then));
+                let then = then.map(|then| rebase(&then, root_then, root)).transpose()?;
+                existed = then.as_ref() == Some(&path) || directories.contains(&path);
+                if let Some(then) = then.filter(|then| *then != path && self.source.holds(then))
+                    && state.get(&then).is_none_or(Option::is_none)
+                    && let Some(found) = self.stat(&path).await?
+                {
+                    state.insert(then, Some(Old::new(found, Origin::Described)));
+                }
             }
             if entry.is_file() && entry.length > 0 || state.contains_key(&path) || existed && self.is_in_place() {
                 continue;
@@ -310,22 +316,13 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// Returns the last former path within the source of the directory at `path`, if that has been renamed since `at_ms`.
-    async fn renamed_since(&self, path: &FsPath, at_ms: i64) -> Result<Option<(FsPath, Metadata)>, Error> {
-        let age = AttributeFilter::computed::<&str>(&[Computed::Age], []);
-        let placed = known(self.client.at(Ino::ROOT).stat(path, age).await)?;
-        if !placed.is_some_and(|placed| placed.age.is_complete && placed.arrived_ms(wall_ms()) > at_ms) {
+    /// Returns the path that the entry at `path` had at `at_ms`, if that is known.
+    async fn path_at(&self, path: &FsPath, at_ms: i64) -> Result<Option<FsPath>, Error> {
+        if !self.client.is_upgraded() {
             return Ok(None);
         }
-        let (_, page) = self.client.history_page(path, HistoryPart::Snapshots(None)).await?;
-        let Some(former) = page
-            .former_names
-            .into_iter()
-            .find(|former| former.path != *path && self.source.holds(&former.path))
-        else {
-            return Ok(None);
-        };
-        Ok(self.stat(path).await?.map(|found| (former.path, found)))
+        let answer = known(self.client.history_page(path, HistoryPart::PathAt(at_ms)).await)?;
+        Ok(answer.and_then(|(_, page)| page.path_then))
     }
 
     /// Returns the versioned files that `which` removals have taken from the source, each with the time of its removal. If those

@@ -3,15 +3,16 @@
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::DEPTH_MAX;
 use gabion_protocol::messages::encode;
-use gabion_protocol::messages::master::{Author, FormerName};
+use gabion_protocol::messages::master::Author;
 use gabion_protocol::path::FsPath;
 use gabion_protocol::permissions::{ACCESS_ACL, Guard};
 
 use super::scope::SnapshotScope;
 use super::{lookup, read};
 use crate::store::key::{
-    self, AttributesKey, Body, Dentry, DentryKey, HistoryKey, Inode, InodeKey, Key, Kind, LastHolder, LastHolderKey,
-    LastPlace, LastState, LastStateKey, OldValue, Revision, SuccessorKey, TrashKey, TrashPathKey, Value as _,
+    self, AttributesKey, Body, Dentry, DentryKey, FormerPlace, HistoryKey, Inode, InodeKey, Key, Kind, LastHolder,
+    LastHolderKey, LastPlace, LastState, LastStateKey, OldValue, Revision, SuccessorKey, TrashKey, TrashPathKey,
+    Value as _,
 };
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::Tx;
@@ -84,20 +85,27 @@ pub(crate) fn copy(
     path: &FsPath,
     copy: &mut Inode,
 ) -> Result<(), RowsError> {
-    let Some((above, name)) = path.parent_and_name().filter(|_| tx.is_upgraded()) else {
+    let Some(name) = path.name().filter(|_| tx.is_upgraded()) else {
         return Ok(());
     };
-    let directory = match inode.posix.was_linked && inode.has_name() {
-        true => lookup::descend(tx.rows(), Ino::ROOT, above.names(), None)?,
-        false => inode.place().map(|(directory, _)| directory),
-    };
-    if let Some(directory) = directory {
+    if let Some(directory) = directory_of(tx.rows(), inode, path)? {
         leave(tx, copy, (directory, name));
     }
     if let Some(place) = last_place_mut(copy) {
         place.original = original;
     }
     Ok(())
+}
+
+/// Returns the directory in which `inode` has `path`, or has just lost it.
+fn directory_of(rows: &dyn Rows, inode: &Inode, path: &FsPath) -> Result<Option<Ino>, RowsError> {
+    match path
+        .parent_and_name()
+        .filter(|_| inode.posix.was_linked && inode.has_name())
+    {
+        Some((above, _)) => lookup::descend(rows, Ino::ROOT, above.names(), None),
+        None => Ok(inode.place().map(|(directory, _)| directory)),
+    }
 }
 
 fn last_place_mut(inode: &mut Inode) -> Option<&mut LastPlace> {
@@ -168,6 +176,9 @@ pub(crate) fn rename(
     if !tx.is_upgraded() {
         return Ok(());
     }
+    let Some(directory) = directory_of(tx.rows(), inode, path)? else {
+        return Ok(());
+    };
     let is_in_trash = !inode.is_directory()
         && to.as_str().strip_suffix('~') != Some(path.as_str())
         && succeed(tx, path, &LastHolder { ino, removed: None })?;
@@ -178,14 +189,51 @@ pub(crate) fn rename(
     if is_young && !has_past && !to.as_str().starts_with(path.as_str()) {
         return Ok(());
     }
+    let is_directory = inode.is_directory();
     let names = &mut inode.trail.get_or_insert_default().former_names;
-    names.retain(|former| former.path != *path);
+    // The paths of other entries depend on each rename of a directory.
+    names.retain(|former| is_directory || former.path != *path);
     if names.len() == FORMER_NAMES_MAX {
         names.remove(0);
     }
-    let (path, until) = (path.clone(), tx.moment().0);
-    names.push(FormerName { path, until });
+    names.push(FormerPlace {
+        path: path.clone(),
+        until: tx.moment().0,
+        until_ms: tx.client_clocks().wall_ms,
+        directory,
+    });
     Ok(())
+}
+
+/// Returns the path that `ino` had before each rename that `is_later`, whether of itself or of a directory above it. Also returns the
+/// revision of the last other rename on that path.
+pub(crate) fn path_before(
+    rows: &dyn Rows,
+    mut ino: Ino,
+    is_later: impl Fn(&FormerPlace) -> bool,
+) -> Result<Option<(FsPath, Option<u64>)>, RowsError> {
+    let join = |top: FsPath, below: &[String]| below.iter().rev().try_fold(top, |path, name| path.join(name)).ok();
+    // The recorded path of a rename stands in for directories that are gone.
+    let (mut names, mut recorded, mut renamed) = (Vec::new(), None, None);
+    while ino != Ino::ROOT {
+        let inode = key::get(rows, &InodeKey(ino))?.filter(|_| names.len() < DEPTH_MAX);
+        let places = inode.as_ref().map_or(&[][..], Inode::former_names);
+        let (earlier, later) = places.split_at(places.iter().take_while(|former| !is_later(former)).count());
+        renamed = renamed.max(earlier.last().map(|former| former.until));
+        let place = match later.first() {
+            Some(former) => {
+                recorded = join(former.path.clone(), &names);
+                former.path.name().map(|name| (former.directory, name))
+            }
+            None => inode.as_ref().and_then(Inode::place),
+        };
+        let Some((directory, name)) = place else {
+            return Ok(recorded.map(|path| (path, renamed)));
+        };
+        names.push(name.to_owned());
+        ino = directory;
+    }
+    Ok(join(FsPath::root(), &names).map(|path| (path, renamed)))
 }
 
 /// Records that the inode `ino` is about to be removed from `path` permanently.

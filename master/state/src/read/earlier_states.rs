@@ -18,7 +18,7 @@ use super::{Place, ReadError, metadata, trash_listing, versions};
 use crate::access::past;
 use crate::access::paths::{self, Need};
 use crate::history::slot::Slot;
-use crate::history::{lookup, version_index};
+use crate::history::{lookup, trail, version_index};
 use crate::namespace::entries;
 use crate::namespace::snapshot_search::Trace;
 use crate::namespace::symlinks::{self, FinalSymlink};
@@ -62,6 +62,7 @@ pub fn page(rows: &dyn Rows, path: &FsPath, part: &HistoryPart) -> Result<(FsPat
             marker,
         } => search.versions(is_below, after, marker)?,
         HistoryPart::VersionedDirectories(after) => search.versioned_directories(after.as_ref())?,
+        HistoryPart::PathAt(at_ms) => search.path_at(at_ms).map(|()| None)?,
     };
     let page = HistoryPage { next, ..search.page };
     Ok((path, page))
@@ -119,8 +120,9 @@ impl Search<'_> {
             return Ok(None);
         };
         if path == self.path {
-            for former in place.inode.former_names() {
-                self.add_former_name(former.clone());
+            for former in place.inode.former_names().iter().rev() {
+                let (path, until) = (former.path.clone(), former.until);
+                self.add_former_name(FormerName { path, until });
             }
         } else {
             let above = self.trace.names.len().min(self.trace.inodes.len());
@@ -403,6 +405,15 @@ impl Search<'_> {
             }
         }
         Ok(None)
+    }
+
+    fn path_at(&mut self, at_ms: i64) -> Result<(), RowsError> {
+        if let Some(ino) = self.trace.inodes.get(self.trace.names.len())
+            && let Some((path, _)) = trail::path_before(self.rows, *ino, |former| former.until_ms > at_ms)?
+        {
+            self.page.path_then = paths::allows(self.rows, Need::READ, &path).then_some(path);
+        }
+        Ok(())
     }
 
     /// Adds an old version from a listing of `directory`. `marker` describes the delete marker that the listing has just passed.

@@ -1,7 +1,7 @@
 //! Inodes (files, directories, symlinks and uploads), and the directory entries that lead to them.
 
 use gabion_protocol::ids::{ChunkId, Ino, SessionId, StateTime, UploadGeneration};
-use gabion_protocol::messages::master::{FileTime, FormerName, SpecialFile, VERSIONS_DIRECTORY, Versioning};
+use gabion_protocol::messages::master::{FileTime, SpecialFile, VERSIONS_DIRECTORY, Versioning};
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
 
@@ -299,7 +299,7 @@ impl Inode {
 
     /// Returns the last few paths from which the inode was renamed.
     #[must_use]
-    pub fn former_names(&self) -> &[FormerName] {
+    pub fn former_names(&self) -> &[super::FormerPlace] {
         self.trail.as_ref().map_or(&[], |trail| &trail.former_names)
     }
 

@@ -1,7 +1,8 @@
 //! Where an inode has been. This decides who may read its past, and lets a history follow it across renames.
 
 use gabion_protocol::ids::Ino;
-use gabion_protocol::messages::master::{Author, FormerName};
+use gabion_protocol::messages::master::Author;
+use gabion_protocol::path::FsPath;
 use gabion_protocol::permissions::Guard;
 use serde::{Deserialize, Serialize};
 
@@ -9,9 +10,22 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Trail {
     /// The last few paths from which it was renamed, the oldest first.
-    pub former_names: Vec<FormerName>,
+    pub former_names: Vec<FormerPlace>,
     /// The place that it has left.
     pub last_place: Option<LastPlace>,
+}
+
+/// A place that an inode has left by a rename.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FormerPlace {
+    /// The path.
+    pub path: FsPath,
+    /// The revision of the rename.
+    pub until: u64,
+    /// The time of the rename on the leader's clock, in milliseconds since 1970.
+    pub until_ms: i64,
+    /// The directory, which may have had other paths before.
+    pub directory: Ino,
 }
 
 /// The last place of an inode that has lost its name, or has become an old version.

@@ -24,9 +24,9 @@ fn the_trail_of_an_inode_keeps_its_bytes() {
         directory: Ino(3), name: "f".into(), original: Some(Ino(9)), closed: Some(vec![(Ino(3), guard.clone())]),
         archived: Some((300, Some(author.clone()))),
     };
-    let former_names = vec![gabion_protocol::messages::master::FormerName { path: path("/a"), until: 7 }];
+    let former_names = vec![FormerPlace { path: path("/a"), until: 7, until_ms: 4, directory: Ino(5) }];
     let inode = Inode { trail: Some(Box::new(Trail { former_names, last_place: Some(last) })), ..inode(Body::Directory) };
-    assert!(hex(&inode.encode()).contains("0101022f6107010301660109010103c0030175016701010901d80401030172010161"));
+    assert!(hex(&inode.encode()).contains("0101022f61070805010301660109010103c0030175016701010901d80401030172010161"));
     assert_eq!(Inode::decode(&inode.encode()), Ok(inode));
     let state = LastState { guard, place: Some((Ino(3), "f".into())) };
     assert_eq!(hex(&LastStateKey(Ino(2)).encode()), "780000000000000002");

@@ -491,3 +491,27 @@ fn a_directory_shows_the_snapshots_above_it_to_those_who_may_read_them() {
         world.machine.change_keys(grant("guest", history.as_str(), Right::Read));
     }
 }
+
+#[test]
+fn the_path_of_an_earlier_time_is_exact_to_the_millisecond() {
+    let mut world = World::unversioned();
+    for directory in ["/v/a", "/v/b", "/v/b/sub"] {
+        world.run(mkdir(directory)).unwrap();
+    }
+    let start_ms = world.wall_ms;
+    for (from, to) in [
+        ("/v/a", "/v/c"),
+        ("/v/b", "/v/d"),
+        ("/v/d/sub", "/v/c/moved"),
+        ("/v/c", "/v/e"),
+    ] {
+        world.wall_ms += 1;
+        world.run(rename(from, to, false)).unwrap();
+    }
+    let paths = [0, 1, 2, 3, 4].map(|ms| {
+        let part = HistoryPart::PathAt(start_ms + ms);
+        let (_, page) = read::earlier_states::page(&world.machine.rows, &path("/v/e/moved"), &part).unwrap();
+        page.path_then.unwrap().to_string()
+    });
+    assert_eq!(paths, ["/v/b/sub", "/v/b/sub", "/v/d/sub", "/v/c/moved", "/v/e/moved"]);
+}

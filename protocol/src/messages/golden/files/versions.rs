@@ -60,8 +60,10 @@ fn a_history_keeps_its_bytes() {
             marker: Some(false),
         }),
         versioned_directories: Vec::new(),
+        path_then: None,
     };
-    assert_eq!(encode(&page), [0, 1, 2, b'/', b'p', 7, 1, 3, 1, 0, 1, 0, 0]);
+    assert_eq!(encode(&page), [0, 1, 2, b'/', b'p', 7, 1, 3, 1, 0, 1, 0, 0, 0]);
+    assert_eq!(encode(&HistoryPart::PathAt(3)), [5, 6]);
     assert_eq!(encode(&HistoryPart::VersionedDirectories(None)), [4, 0]);
     assert_eq!(
         encode(&(Store::TrashedDirectory(Ino(9)), HistoryEvent::Renamed)),

@@ -106,6 +106,8 @@ pub enum HistoryPart {
     },
     /// The versioned directories at or below the path that have old versions, after this one. No other part leads here.
     VersionedDirectories(Option<FsPath>),
+    /// The path that the present entry had at this time, in milliseconds since 1970. No other part leads here.
+    PathAt(i64),
 }
 
 /// A page of a history. It may be empty although more follow.
@@ -119,4 +121,6 @@ pub struct HistoryPage {
     pub next: Option<HistoryPart>,
     /// The answer to [`HistoryPart::VersionedDirectories`].
     pub versioned_directories: Vec<FsPath>,
+    /// The answer to [`HistoryPart::PathAt`], if the key may read that path.
+    pub path_then: Option<FsPath>,
 }
