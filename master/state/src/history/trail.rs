@@ -1,9 +1,11 @@
 //! Records where inodes have been, from feature level 6 on. `read::past` uses these records to say who may read the past.
 
+use std::cmp::Reverse;
+
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::DEPTH_MAX;
 use gabion_protocol::messages::encode;
-use gabion_protocol::messages::master::Author;
+use gabion_protocol::messages::master::{Author, FormerName};
 use gabion_protocol::path::FsPath;
 use gabion_protocol::permissions::{ACCESS_ACL, Guard};
 
@@ -12,7 +14,7 @@ use super::{lookup, read};
 use crate::store::key::{
     self, AttributesKey, Body, Dentry, DentryKey, FormerPlace, HistoryKey, Inode, InodeKey, Key, Kind, LastHolder,
     LastHolderKey, LastPlace, LastState, LastStateKey, OldValue, Revision, SuccessorKey, TrashKey, TrashPathKey,
-    Value as _,
+    TrashRecord, Value as _,
 };
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::Tx;
@@ -21,8 +23,10 @@ use crate::store::tx::Tx;
 const FORMER_NAMES_MAX: usize = 4;
 /// A file that is renamed within this many milliseconds probably had a temporary name.
 const TEMPORARY_MS: u64 = 60_000;
-/// The most moves of a file that are followed from one of its earlier states, if it was saved as a new inode after each.
-const SUCCESSORS_MAX: usize = 16;
+/// The most paths of a directory under which the trash is searched.
+const PATHS_MAX: usize = 16;
+/// The most entries of the trash that are passed one by one in the search for an older one.
+const PASSED_MAX: usize = 64;
 /// The most encoded bytes of the guards above an inode. Larger ones count as unknown.
 pub(crate) const GUARDS_BYTES_MAX: usize = 16 << 10;
 /// The bits that let everybody list a directory and pass through it. A stored mode allows no more than its ACL does.
@@ -181,7 +185,7 @@ pub(crate) fn rename(
     };
     let is_in_trash = !inode.is_directory()
         && to.as_str().strip_suffix('~') != Some(path.as_str())
-        && succeed(tx, path, &LastHolder { ino, removed: None })?;
+        && succeed(tx, (directory, path), &LastHolder { ino, removed: None })?;
     let is_young = inode.placed.is_some_and(|placed| tx.now() < placed.plus(TEMPORARY_MS));
     let has_past =
         is_in_trash || inode.is_directory() || inode.stored_version().is_some() || !inode.former_names().is_empty();
@@ -236,79 +240,110 @@ pub(crate) fn path_before(
     Ok(join(FsPath::root(), &names).map(|path| (path, renamed)))
 }
 
+/// Returns the known paths that `name` in `directory` has had, from the present one back.
+pub(crate) fn paths_of(rows: &dyn Rows, directory: Ino, name: &str) -> Result<Vec<FormerName>, RowsError> {
+    let (mut paths, mut next) = (Vec::new(), Some(u64::MAX));
+    while let Some(until) = next.filter(|_| paths.len() < PATHS_MAX)
+        && let Some((above, renamed)) = path_before(rows, directory, |former| former.until >= until)?
+        && let Ok(path) = above.join(name)
+    {
+        paths.push(FormerName { path, until });
+        next = renamed;
+    }
+    Ok(paths)
+}
+
 /// Records that the inode `ino` is about to be removed from `path` permanently.
 pub(crate) fn destroy(tx: &mut Tx<'_>, ino: Ino, path: &FsPath) -> Result<(), RowsError> {
     let inode = tx.require(&InodeKey(ino))?;
-    if tx.is_upgraded() && !inode.is_directory() {
+    if tx.is_upgraded()
+        && !inode.is_directory()
+        && let Some(directory) = directory_of(tx.rows(), &inode, path)?
+    {
         let removed = Some(state_of(tx.rows(), ino, &inode)?);
-        succeed(tx, path, &LastHolder { ino, removed })?;
+        succeed(tx, (directory, path), &LastHolder { ino, removed })?;
     }
     Ok(())
 }
 
-/// Records that `holder` leaves `path`, for the entries of the trash that may be its earlier states. Returns whether there are any.
-fn succeed(tx: &mut Tx<'_>, path: &FsPath, holder: &LastHolder) -> Result<bool, RowsError> {
-    // One search rules out both paths.
-    if !key::any(tx.rows(), &[TrashPathKey::ALL, path.as_str().as_bytes()].concat())? {
-        return Ok(false);
-    }
-    let mut is_in_trash = attach_successor(tx, path, None, holder)?;
-    if let Ok(backup) = FsPath::parse(&format!("{path}~")) {
-        is_in_trash |= attach_successor(tx, &backup, None, holder)?;
+/// Records that `holder` leaves `path` in `directory`, for the entries of the trash that may be its earlier states. Returns whether
+/// there are any.
+fn succeed(tx: &mut Tx<'_>, (directory, path): (Ino, &FsPath), holder: &LastHolder) -> Result<bool, RowsError> {
+    let mut is_in_trash = false;
+    for FormerName { path, until } in paths_of(tx.rows(), directory, path.name().unwrap_or_default())? {
+        // One search rules out both paths.
+        if !key::any(tx.rows(), &[TrashPathKey::ALL, path.as_str().as_bytes()].concat())? {
+            continue;
+        }
+        let backup = FsPath::parse(&format!("{path}~"));
+        for path in [Ok(path), backup].into_iter().flatten() {
+            if let Some((_, entry)) = newest_entry(tx.rows(), &FormerName { path, until })? {
+                attach_successor(tx, entry, holder)?;
+                is_in_trash = true;
+            }
+        }
     }
     Ok(is_in_trash)
 }
 
-/// Gives the newest entry of the trash at `path` the successor `holder`, unless it has one. With `newer`, only the entries that are
-/// older than that one count. Returns whether there is an entry.
-fn attach_successor(
-    tx: &mut Tx<'_>,
-    path: &FsPath,
-    newer: Option<&TrashPathKey>,
-    holder: &LastHolder,
-) -> Result<bool, RowsError> {
-    let Some((entry, _)) = key::scan_after(tx.rows(), &TrashPathKey::prefix(path.clone()), newer, 1)?.pop() else {
-        return Ok(false);
-    };
-    let row = successor_key(&entry);
+/// Returns the last entry of the trash that has left a path while it was a `name`.
+pub(crate) fn newest_entry(rows: &dyn Rows, name: &FormerName) -> Result<Option<(Ino, TrashRecord)>, RowsError> {
+    let (prefix, mut after) = (TrashPathKey::prefix(name.path.clone()), None);
+    for passed in 0.. {
+        let Some((mut row, entry)) = key::scan_after::<TrashPathKey>(rows, &prefix, after.as_ref(), 1)?.pop() else {
+            break;
+        };
+        let record = key::require(rows, &TrashKey(entry.ino))?;
+        if record.revision() <= name.until {
+            return Ok(Some((entry.ino, record)));
+        }
+        // The number of an entry can exceed its revision, so this leap is the last resort.
+        if passed == PASSED_MAX {
+            row.removed.0 = Revision(name.until + 1);
+        }
+        after = Some(row);
+    }
+    Ok(None)
+}
+
+/// Gives an `entry` of the trash the successor `holder`, unless it has one.
+fn attach_successor(tx: &mut Tx<'_>, entry: TrashRecord, holder: &LastHolder) -> Result<(), RowsError> {
+    let TrashRecord { path, removed, .. } = entry;
+    let row = SuccessorKey { path, removed };
     if tx.get(&row)?.is_none() {
         tx.put(&row, holder);
-    }
-    Ok(true)
-}
-
-fn successor_key(entry: &TrashPathKey) -> SuccessorKey {
-    let (path, removed) = (entry.path.clone(), entry.removed.0);
-    SuccessorKey { path, removed }
-}
-
-/// Passes the successor of an `entry` that leaves the trash on to the next older one.
-pub(crate) fn forget(tx: &mut Tx<'_>, entry: &TrashPathKey) -> Result<(), RowsError> {
-    let row = successor_key(entry);
-    if let Some(holder) = tx.get(&row)? {
-        tx.delete(&row);
-        attach_successor(tx, &entry.path, Some(entry), &holder)?;
     }
     Ok(())
 }
 
-/// Returns the file that has taken the path of `ino` and left it again, if `ino` is in the trash. If that file is in the trash by now,
-/// its own successor follows.
-pub(crate) fn departed_successors(rows: &dyn Rows, mut ino: Ino) -> Result<Vec<LastHolder>, RowsError> {
-    let mut found = Vec::new();
-    while found.len() < SUCCESSORS_MAX
-        && let Some(record) = key::get(rows, &TrashKey(ino))?
-    {
-        let (path, removed) = (record.path, record.removed);
-        let end = key::prefix_end(&SuccessorKey::prefix(path.clone()));
-        let from = SuccessorKey { path, removed }.encode();
-        let Some((_, holder)) = key::scan::<SuccessorKey>(rows, &from, &end, 1)?.pop() else {
-            break;
-        };
-        ino = holder.ino;
-        found.push(holder);
+/// Passes the successor of an `entry` that leaves the trash on to the next older one, if that is from the same directory.
+pub(crate) fn forget(tx: &mut Tx<'_>, entry: &TrashRecord) -> Result<(), RowsError> {
+    let (path, removed) = (entry.path.clone(), entry.removed);
+    let row = SuccessorKey { path, removed };
+    let Some(holder) = tx.get(&row)? else {
+        return Ok(());
+    };
+    tx.delete(&row);
+    let (path, removed) = (row.path, Reverse(removed));
+    let (prefix, after) = (TrashPathKey::prefix(path.clone()), TrashPathKey { path, removed });
+    if let Some((_, older)) = key::scan_after(tx.rows(), &prefix, Some(&after), 1)?.pop() {
+        let older = tx.require(&TrashKey(older.ino))?;
+        let directory = |entry: &TrashRecord| entry.origin.as_ref().map(|origin| origin.directory);
+        if directory(&older) == directory(entry) {
+            attach_successor(tx, older, &holder)?;
+        }
     }
-    Ok(found)
+    Ok(())
+}
+
+/// Returns the first file that has taken the path of an `entry` of the trash, and left it again.
+pub(crate) fn departed_successor(rows: &dyn Rows, entry: &TrashRecord) -> Result<Option<LastHolder>, RowsError> {
+    let (path, removed) = (entry.path.clone(), entry.removed);
+    let end = key::prefix_end(&SuccessorKey::prefix(path.clone()));
+    let from = SuccessorKey { path, removed }.encode();
+    Ok(key::scan::<SuccessorKey>(rows, &from, &end, 1)?
+        .pop()
+        .map(|(_, holder)| holder))
 }
 
 /// Returns the keys of one kind that the command deletes.

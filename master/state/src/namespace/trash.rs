@@ -334,9 +334,8 @@ pub(crate) fn forget(tx: &mut Tx<'_>, ino: Ino) -> Result<Option<(TrashRecord, W
     };
     let inode = tx.require(&InodeKey(ino))?;
     let weight = Weight::of(tx.rows(), ino, &inode)?;
-    let entry = path_key(&kept);
-    trail::forget(tx, &entry)?;
-    tx.delete(&entry);
+    trail::forget(tx, &kept)?;
+    tx.delete(&path_key(&kept));
     tx.delete(&TrashKey(ino));
     count(tx, weight, u64::wrapping_sub)?;
     Ok(Some((kept, weight)))

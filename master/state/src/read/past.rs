@@ -6,7 +6,7 @@ use gabion_protocol::access::Reach;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{DEPTH_MAX, SNAPSHOT_DIRECTORY};
 use gabion_protocol::messages::encode;
-use gabion_protocol::messages::master::{VERSION_SEPARATOR, VERSIONS_DIRECTORY, split_version_position};
+use gabion_protocol::messages::master::{FormerName, VERSION_SEPARATOR, VERSIONS_DIRECTORY, split_version_position};
 use gabion_protocol::path::FsPath;
 use gabion_protocol::permissions::{Guard, PastAccess, WINDOWS_ACL};
 
@@ -16,14 +16,16 @@ use crate::history::{self, lookup, trail};
 use crate::namespace::snapshot_search::Trace;
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::store::key::{
-    self, AttributesKey, DentryKey, Inode, InodeKey, Key as _, LastHolder, LastHolderKey, LastState, LastStateKey,
-    Parent, Revision, TrashKey, TrashPathKey,
+    self, AttributesKey, Dentry, DentryKey, Inode, InodeKey, Key as _, LastHolder, LastHolderKey, LastState,
+    LastStateKey, Parent, Revision, TrashKey, TrashRecord,
 };
 use crate::store::reply::Refusal;
 use crate::store::rows::{Rows, RowsError};
 
 /// The most delete markers that are passed in the search for the last file at a path.
 const MARKERS_MAX: usize = 16;
+/// The most later files that are followed from an earlier state.
+const SUCCESSORS_MAX: usize = 32;
 /// The mode that stands for directories outside the key's grants. It differs from that of [`unknown`] ones, which restores disregard.
 const OUTSIDE_MODE: u32 = 0o500;
 
@@ -161,20 +163,42 @@ impl Sides {
             }
             plain => plain,
         };
-        let is_live = present
-            .as_ref()
-            .is_some_and(|inode| inode.has_name() && !inode.is_old_version());
+        let (is_live, is_stored) = (present.as_ref().is_some_and(is_live), present.is_some());
         let last_place = sides.add_present(rows, (subject, present), (None, place.inode.is_directory()))?;
         if !is_live && !place.inode.is_directory() {
-            let mut holders = successors(rows, place, last_place)?;
-            holders.extend(trail::departed_successors(rows, place.ino)?);
-            for LastHolder { ino, removed } in holders {
-                if ino != subject {
-                    sides.add_present(rows, (ino, lookup::inode_by_number(rows, ino)?), (removed, false))?;
+            let mut earlier = vec![(place.clone(), last_place.clone())];
+            if is_stored && (subject != place.ino || place.at.is_some()) {
+                earlier.push((Place::read(rows, subject, None)?, last_place));
+            }
+            sides.add_successors(rows, earlier, subject)?;
+        }
+        Ok(sides)
+    }
+
+    /// Adds the files that have followed the `earlier` states of `subject`, and those that have followed them in turn. Each state comes
+    /// with the last place of its inode.
+    fn add_successors(
+        &mut self,
+        rows: &dyn Rows,
+        mut earlier: Vec<(Place, Option<(Ino, String)>)>,
+        subject: Ino,
+    ) -> Result<(), RowsError> {
+        let mut seen = BTreeSet::from([subject]);
+        while let Some((place, last_place)) = earlier.pop() {
+            let Some(holders) = successors(rows, &place, last_place)?.filter(|_| seen.len() <= SUCCESSORS_MAX) else {
+                self.now.extend(unknown(&self.own.owner));
+                break;
+            };
+            for LastHolder { ino, removed } in holders.into_iter().filter(|holder| seen.insert(holder.ino)) {
+                let inode = lookup::inode_by_number(rows, ino)?;
+                let is_kept = inode.as_ref().is_some_and(|inode| !is_live(inode));
+                let last_place = self.add_present(rows, (ino, inode), (removed, false))?;
+                if is_kept {
+                    earlier.push((Place::read(rows, ino, None)?, last_place));
                 }
             }
         }
-        Ok(sides)
+        Ok(())
     }
 
     /// Adds the permissions and the directories that `ino` has now, or had last. `fallback` applies if it is gone and no snapshot
@@ -283,61 +307,106 @@ impl Sides {
     }
 }
 
+fn is_live(inode: &Inode) -> bool {
+    inode.has_name() && !inode.is_old_version()
+}
+
 /// Returns what stands for directories whose permissions are unknown.
 fn unknown(owner: &str) -> Closed {
     vec![(Parent::NOWHERE, Guard::only(owner))]
 }
 
-/// Returns the files that have taken a name of `place` last. `last_place` is where its inode was when it was deleted.
+/// Returns the files that have taken a name of `place`. `last_place` is where its inode was when it was deleted. Returns `None` if
+/// its directory has moved so often that such a file may have gone unnoticed.
 ///
 /// Editors save a file as a new inode, and some rename the old one first. Users still expect a `chmod` to protect the earlier states.
-fn successors(rows: &dyn Rows, place: &Place, last_place: Option<(Ino, String)>) -> Result<Vec<LastHolder>, RowsError> {
-    let (inode, mut names, mut found) = (&place.inode, BTreeSet::from_iter(last_place), Vec::new());
-    let mut paths = Vec::new();
+fn successors(
+    rows: &dyn Rows,
+    place: &Place,
+    last_place: Option<(Ino, String)>,
+) -> Result<Option<Vec<LastHolder>>, RowsError> {
+    let (inode, mut names) = (&place.inode, BTreeSet::from_iter(last_place));
     if place.at.is_some() {
         names.insert((inode.parent.ino, inode.parent.name.clone()));
-    } else {
-        paths.extend(key::get(rows, &TrashKey(place.ino))?.map(|removal| removal.path));
-        paths.extend(inode.former_names().last().map(|former| former.path.clone()));
+        return holders(rows, names).map(Some);
     }
-    for (above, name) in paths.iter().filter_map(FsPath::parent_and_name) {
-        names.extend(lookup::descend(rows, Ino::ROOT, above.names(), None)?.map(|parent| (parent, name.to_owned())));
+    let (removal, former) = (key::get(rows, &TrashKey(place.ino))?, inode.former_names().last());
+    let departed = removal.as_ref().map(|removal| trail::departed_successor(rows, removal));
+    let departed = departed.transpose()?.flatten();
+    // Each recorded path counts as it is, and as the name in its directory, which may have moved since.
+    let own = removal
+        .as_ref()
+        .map(|removal| (&removal.path, inode.place().map(|(directory, _)| directory)));
+    let renamed = former.map(|former| (&former.path, Some(former.directory)));
+    let mut paths = Vec::new();
+    for (path, directory) in own.into_iter().chain(renamed) {
+        let Some((above, name)) = path.parent_and_name() else {
+            continue;
+        };
+        let namesake = lookup::descend(rows, Ino::ROOT, above.names(), None)?;
+        names.extend(
+            namesake
+                .into_iter()
+                .chain(directory)
+                .map(|parent| (parent, name.to_owned())),
+        );
+        let known = directory.map(|directory| trail::paths_of(rows, directory, name));
+        let known = known.transpose()?.unwrap_or_default();
+        if own == Some((path, directory)) && !known.is_empty() && known.iter().all(|known| known.path != *path) {
+            return Ok(None);
+        }
+        let (path, until) = (path.clone(), u64::MAX);
+        paths.extend(known.into_iter().filter(|known| known.path != path));
+        paths.push(FormerName { path, until });
     }
-    let existing = |ino| LastHolder { ino, removed: None };
+    let mut found = holders(rows, names)?;
+    if found.is_empty() {
+        // The name is free, so its last file is the newest one in the trash or among the versions.
+        let mut later = Vec::from_iter(newest_version(rows, inode)?);
+        for path in paths {
+            let newest = trail::newest_entry(rows, &path)?;
+            let is_later = |entry: &TrashRecord| removal.as_ref().is_none_or(|own| own.revision() <= entry.revision());
+            later.extend(newest.filter(|(_, entry)| is_later(entry)).map(|(ino, _)| ino));
+        }
+        for ino in later {
+            let inode = key::require(rows, &InodeKey(ino))?;
+            let (ino, removed) = (inode.last_place().and_then(|last| last.original).unwrap_or(ino), None);
+            found.extend((!inode.is_directory()).then_some(LastHolder { ino, removed }));
+        }
+    }
+    found.extend(departed);
+    Ok(Some(found))
+}
+
+/// Returns the files that have `names`, or that have left them last.
+fn holders(rows: &dyn Rows, names: BTreeSet<(Ino, String)>) -> Result<Vec<LastHolder>, RowsError> {
+    let mut found = Vec::new();
     for (parent, name) in names {
         match key::get(rows, &DentryKey::new(parent, &name))? {
-            Some(dentry) => found.extend((!dentry.directory).then(|| existing(dentry.ino))),
+            Some(Dentry { ino, directory, .. }) => {
+                found.extend((!directory).then_some(LastHolder { ino, removed: None }))
+            }
             None => found.extend(trail::remembered(rows, &LastHolderKey { parent, name })?),
         }
     }
-    if !found.is_empty() || place.at.is_some() {
-        return Ok(found);
-    }
-    // The name is free, so its last file is the newest one in the trash or among the versions.
-    let mut later = Vec::new();
-    if let Some((key, _)) = split_version_position(&inode.parent.name).filter(|_| inode.is_old_version()) {
-        let prefix = DentryKey::new(inode.parent.ino, &format!("{key}{VERSION_SEPARATOR}")).encode();
-        let versions = key::scan_prefix::<DentryKey>(rows, &prefix, MARKERS_MAX + 1)?;
-        later.extend(versions.into_iter().map(|(_, dentry)| dentry.ino));
-    }
-    for path in paths {
-        let newest = key::scan_prefix::<TrashPathKey>(rows, &TrashPathKey::prefix(path), 1)?;
-        later.extend(
-            newest
-                .into_iter()
-                .map(|(_, removed)| removed.ino)
-                .filter(|ino| *ino != place.ino),
-        );
-    }
-    for ino in later {
-        let inode = key::require(rows, &InodeKey(ino))?;
-        if !inode.is_directory() && inode.stored_version().is_none_or(|version| !version.is_marker) {
-            return Ok(vec![existing(
-                inode.last_place().and_then(|last| last.original).unwrap_or(ino),
-            )]);
+    Ok(found)
+}
+
+/// Returns the newest old version with the same path as `version`, apart from delete markers.
+fn newest_version(rows: &dyn Rows, version: &Inode) -> Result<Option<Ino>, RowsError> {
+    let Some((key, _)) = split_version_position(&version.parent.name).filter(|_| version.is_old_version()) else {
+        return Ok(None);
+    };
+    let prefix = DentryKey::new(version.parent.ino, &format!("{key}{VERSION_SEPARATOR}")).encode();
+    for (_, Dentry { ino, .. }) in key::scan_prefix::<DentryKey>(rows, &prefix, MARKERS_MAX + 1)? {
+        if key::require(rows, &InodeKey(ino))?
+            .stored_version()
+            .is_some_and(|version| !version.is_marker)
+        {
+            return Ok(Some(ino));
         }
     }
-    Ok(found)
+    Ok(None)
 }
 
 /// Returns the closed directories above a name. Removed ones count with their last permissions and places. Also returns the path of

@@ -24,6 +24,11 @@ pub struct TrashRecord {
 }
 
 impl TrashRecord {
+    /// Returns the position of the log entry that has made the removal.
+    pub(crate) fn revision(&self) -> u64 {
+        self.origin.as_ref().map_or(self.removed.0, |origin| origin.revision)
+    }
+
     /// Returns whether this is a copy of what `file` held before it was truncated or overwritten.
     pub(crate) fn is_content_of(&self, file: Ino) -> bool {
         self.origin.as_ref().is_some_and(|origin| {

@@ -287,6 +287,55 @@ fn the_trash_follows_a_saved_file_that_has_left_its_path() {
 }
 
 #[test]
+fn the_past_follows_a_saved_file_whose_directory_was_renamed() {
+    let save = |world: &mut World, at: &str| {
+        world.put(at, b"x").unwrap();
+        world.set_access(at, 0o644, "ann");
+    };
+    let readers = |world: &World| {
+        let states = world.earlier("root", "/v/a/d/f").0;
+        let first = states.iter().min_by_key(|state| state.revision).unwrap();
+        Vec::from_iter(USERS.into_iter().filter(|user| allows(&first.metadata, user)))
+    };
+    for bits in 0..16 {
+        let (is_versioned, saves_again, ending) = (bits & 1 != 0, bits & 2 != 0, bits / 4);
+        let mut world = World::unversioned();
+        if is_versioned {
+            world.change("/v", VersionChange::Enable).unwrap();
+        }
+        for (directory, mode) in [("/v/private", 0o700), ("/v/a", 0o755), ("/v/a/d", 0o755)] {
+            world.run(mkdir(directory)).unwrap();
+            world.set_access(directory, mode, "ann");
+        }
+        (0..2).for_each(|_| save(&mut world, "/v/a/d/f"));
+        for (from, to) in [("/v/a", "/v/b"), ("/v/b/d", "/v/e")] {
+            world.run(rename(from, to, false)).unwrap();
+        }
+        if saves_again {
+            save(&mut world, "/v/e/f");
+        }
+        assert_eq!(readers(&world), USERS, "{bits}");
+        if ending == 3 {
+            // The directory forgets its first path.
+            for (from, to) in [("/v/e", "/v/g"), ("/v/g", "/v/e")].repeat(3) {
+                world.run(rename(from, to, false)).unwrap();
+            }
+        }
+        if matches!(ending, 1 | 2) {
+            world.set_access("/v/e/f", 0o600, "ann");
+        }
+        match ending {
+            1 => world.act("/v/e/f", EditAction::MoveToTrash),
+            2 => world.run(remove("/v/e/f", false)),
+            _ => world.run(rename("/v/e/f", "/v/private/f", false)),
+        }
+        .unwrap();
+        assert_eq!(readers(&world), ["ann"], "{bits}");
+        world.machine.check();
+    }
+}
+
+#[test]
 fn a_tree_that_has_taken_a_path_closes_the_past_of_the_former_one() {
     let mut world = World::unversioned();
     let fill = |world: &mut World| {
