@@ -71,13 +71,20 @@ fn a_removal_is_found_under_the_new_name_of_its_directory() {
 #[test]
 fn a_recursive_restore_follows_renamed_directories() {
     let cluster = Cluster::plan().masters(1).start();
-    for top in ["/live", "/gone"] {
+    for top in ["/live", "/gone", "/taken", "/whole/tree"] {
         put(&cluster, &format!("{top}/sub/f"), "text");
         gabion(&cluster, &format!("rm {top}/sub/f"));
         gabion(&cluster, &format!("mv {top}/sub {top}/other"));
     }
     gabion(&cluster, "rm -r /gone/other");
-    for (top, source) in [("/live", "/live"), ("/gone", "/gone/other")] {
+    gabion(&cluster, "rm -r /whole/tree");
+    gabion(&cluster, "mkdir /taken/sub");
+    gabion(&cluster, "trash restore -r /taken");
+    assert_eq!(
+        (cluster.names("/taken/sub"), cluster.names("/taken/other")),
+        (vec![], vec!["f".to_owned()])
+    );
+    for (top, source) in [("/live", "/live"), ("/gone", "/gone/other"), ("/whole/tree", "/whole")] {
         gabion(&cluster, &format!("trash restore -r --all {source}"));
         assert_eq!(gabion(&cluster, &format!("cat {top}/other/f")), "text");
         assert!(!gabion(&cluster, &format!("ls -1 {top}")).contains("sub"), "{top}");

@@ -260,10 +260,13 @@ impl Comparison<'_> {
             else {
                 continue;
             };
-            let mut place = places.remove(&directory);
-            if place.is_none() && self.source.holds(&parent) && self.stat(&parent).await?.is_none() {
-                place = self.find_directory(directory).await?.map(|(path, _)| path);
-            }
+            let is_parent = |found: Metadata| found.entry.ino == directory;
+            let place = match places.contains_key(&directory)
+                || !known(self.stat(&parent).await)?.flatten().is_some_and(is_parent)
+            {
+                true => self.path_of(directory, &places).await?,
+                false => None,
+            };
             let place = place.filter(|place| self.source.holds(place)).unwrap_or(parent);
             entry.path = place.join(name)?;
             places.insert(directory, place);
@@ -309,17 +312,24 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// Returns the directory `ino` and its present path, if it has one.
-    async fn find_directory(&self, ino: Ino) -> Result<Option<(FsPath, Metadata)>, Error> {
-        let (mut way, mut next) = (Vec::new(), Some(ino));
-        while let Some(ino) = next.filter(|ino| *ino != Ino::ROOT && way.len() <= DEPTH_MAX) {
-            let Some(found) = known(self.inode(ino).await)? else {
+    /// Returns the path of the directory `ino`, which may be inside one whose path is among the `places`.
+    async fn path_of(&self, mut ino: Ino, places: &BTreeMap<Ino, FsPath>) -> Result<Option<FsPath>, Error> {
+        let mut way = Vec::new();
+        while ino != Ino::ROOT && !places.contains_key(&ino) {
+            let found = known(self.inode(ino).await)?.filter(|_| way.len() < DEPTH_MAX);
+            let Some((parent, name)) = found.and_then(|found| Some((found.parent?, found.entry.name))) else {
                 return Ok(None);
             };
-            way.push(found.entry.name);
-            next = found.parent;
+            way.push(name);
+            ino = parent;
         }
-        let Ok(path) = way.iter().rev().try_fold(FsPath::root(), |path, name| path.join(name)) else {
+        let top = places.get(&ino).cloned().unwrap_or_else(FsPath::root);
+        Ok(way.iter().rev().try_fold(top, |path, name| path.join(name)).ok())
+    }
+
+    /// Returns the directory `ino` and its present path, if it has one.
+    async fn find_directory(&self, ino: Ino) -> Result<Option<(FsPath, Metadata)>, Error> {
+        let Some(path) = self.path_of(ino, &BTreeMap::new()).await? else {
             return Ok(None);
         };
         let found = known(self.stat(&path).await)?.flatten();
