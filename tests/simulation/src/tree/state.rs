@@ -273,10 +273,17 @@ impl Tree {
             counted(expected).saturating_sub(counted(found)),
             expected.0.len().saturating_sub(found.0.len()),
         );
-        // If the old content stays, all of the new content needs room, under each of its names.
+        // If the old content stays, all of the new content needs room. Each further name of a file keeps a version of its own, which
+        // can be longer than the new content.
         let changed = paths.iter().flat_map(|path| expected.within(path));
         let new = BTreeSet::from_iter(changed.flat_map(|(_, node)| expected.names(node.id)));
-        let new_bytes = new.iter().map(|path| expected.0[*path].length() as u64).sum();
+        let mut files = BTreeSet::new();
+        let room = |path: &&String| {
+            let node = &expected.0[*path];
+            let version = found.0.get(*path).filter(|_| !files.insert(node.id));
+            node.length().max(version.map_or(0, |old| old.length())) as u64
+        };
+        let new_bytes = new.iter().map(room).sum();
         // The archive of versions repeats the directories, and is one itself. A name may leave a version, a delete marker, and a
         // directory for both if it is long.
         let places = paths.iter().copied().chain(new.iter().map(|path| path.as_str()));
