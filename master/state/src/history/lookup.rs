@@ -121,10 +121,10 @@ impl Usefulness {
 pub(crate) fn climb(rows: &dyn Rows, from: Parent) -> Result<(Ino, String), RowsError> {
     let (mut names, mut at) = (vec![from.name], from.ino);
     while at != Ino::ROOT && names.len() < DEPTH_MAX {
-        match key::get(rows, &InodeKey(at))? {
-            Some(inode) if inode.has_name() => {
-                names.push(inode.parent.name);
-                at = inode.parent.ino;
+        match Parent::of(rows, at)? {
+            Some(parent) if parent.ino != Parent::NOWHERE => {
+                names.push(parent.name);
+                at = parent.ino;
             }
             Some(_) | None => break,
         }

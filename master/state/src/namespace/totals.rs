@@ -277,12 +277,16 @@ pub(crate) fn check(tx: &Tx<'_>) -> Result<(), ApplyError> {
 fn climb(tx: &mut Tx<'_>, directory: Ino, mut change: impl FnMut(&mut Total, usize)) -> Result<(), RowsError> {
     let mut at = directory;
     for _ in 0..=DEPTH_MAX {
-        let inode = (at != Ino::ROOT).then(|| tx.require(&InodeKey(at))).transpose()?;
+        let missing = || key::corrupt(&InodeKey(at).encode(), "it is missing");
+        let parent = match at {
+            Ino::ROOT => None,
+            _ => Some(Parent::of(tx.rows(), at)?.ok_or_else(missing)?),
+        };
         let mut total = tx.require(&TotalKey(at))?;
-        change(&mut total, inode.as_ref().map_or(0, |inode| inode.parent.name.len()));
+        change(&mut total, parent.as_ref().map_or(0, |parent| parent.name.len()));
         tx.put(&TotalKey(at), &total);
-        match inode {
-            Some(inode) if inode.has_name() || tx.get(&TrashKey(at))?.is_none() => at = inode.parent.ino,
+        match parent {
+            Some(parent) if parent.ino != Parent::NOWHERE || tx.get(&TrashKey(at))?.is_none() => at = parent.ino,
             Some(_) | None => return Ok(()),
         }
     }

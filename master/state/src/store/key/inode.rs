@@ -7,8 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use super::trail::{LastPlace, Trail};
 use super::versions::{Version, VersionRole};
-use super::{DentryKey, Key, Revision, Value, after, decode_postcard, prefix_end, versioned};
+use super::{DentryKey, InodeKey, Key, Revision, Value, after, corrupt, decode_postcard, prefix_end, versioned};
 use crate::migrate::old_rows;
+use crate::store::rows::{Rows, RowsError};
 
 /// Number of the first inode that is created after the root.
 pub const INO_FIRST: u64 = Ino::ROOT.0 + 1;
@@ -123,6 +124,17 @@ pub struct Parent {
 impl Parent {
     /// The parent of an inode without a name.
     pub const NOWHERE: Ino = Ino(0);
+
+    /// Returns the [`Inode::parent`] of `ino`; `None` if there is no such inode. Every change climbs the tree, so this decodes only
+    /// the first fields of the row, which all of its versions share.
+    pub(crate) fn of(rows: &dyn Rows, ino: Ino) -> Result<Option<Self>, RowsError> {
+        let (key, mut decoded) = (InodeKey(ino).row_key(), None);
+        rows.lend(&key, &mut |row| {
+            let fields = postcard::take_from_bytes::<(u8, Body, u32, i64, Self)>(row);
+            decoded = Some(fields.map(|((.., parent), _)| parent));
+        })?;
+        decoded.transpose().map_err(|error| corrupt(&key, error.to_string()))
+    }
 
     /// Returns the place of an inode that has no name since the revision `since`.
     #[must_use]

@@ -207,7 +207,8 @@ pub type Changes = BTreeMap<RowKey, Option<Vec<u8>>>;
 
 /// Returns the changes of the rows whose keys begin with the byte `kind`.
 pub fn changes_of_kind(changes: &Changes, kind: u8) -> impl Iterator<Item = (&RowKey, &Option<Vec<u8>>)> {
-    changes.range(RowKey::new(&[kind])..RowKey::new(&[kind + 1]))
+    let from_first = changes.range(RowKey::new(&[kind])..);
+    from_first.take_while(move |(key, _)| key[0] == kind)
 }
 
 /// Rows with changes over them, which reads see.
