@@ -25,8 +25,8 @@ pub(crate) fn run(tx: &mut Tx<'_>, session: SessionId, command: &ClientCommand, 
     match command {
         Is::Mkdir { path, parents, mode } => names::mkdir(tx, path, *parents, *mode, wall_ms),
         Is::Rename { from, to, replace } => names::rename(tx, from, to, *replace),
-        Is::Remove { path, recursive } => trash::bypass(tx, path, *recursive, wall_ms),
-        Is::MoveToTrash { path, recursive } => trash::put(tx, path, *recursive, wall_ms),
+        Is::Remove { path, recursive } => trash::bypass(tx, &resolve(tx, path)?, *recursive, wall_ms),
+        Is::MoveToTrash { path, recursive } => trash::put(tx, &resolve(tx, path)?, *recursive, wall_ms),
         Is::Copy(copy) => file_copies::copy(tx, copy, wall_ms),
         Is::CreateFile { path, options } => uploads::create_empty(tx, path, options, wall_ms),
         Is::PutFile { path, options, pool, generation, seal } => {
@@ -59,6 +59,11 @@ pub(crate) fn run(tx: &mut Tx<'_>, session: SessionId, command: &ClientCommand, 
         }
         _ => unreachable!("`carry_out` has an arm for every other command"),
     }
+}
+
+/// Resolves the path of a name that the command removes.
+fn resolve(tx: &Tx<'_>, path: &FsPath) -> Result<FsPath, ApplyError> {
+    symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Keep, Need::Name)
 }
 
 /// Sets the mode, the modification time and the attributes of what is at `path`, where they are given.

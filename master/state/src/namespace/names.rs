@@ -112,21 +112,26 @@ fn existing(tx: &Tx<'_>, path: &FsPath) -> Result<Option<Outcome>, ApplyError> {
 
 /// Renames a file, directory or symlink. With `replace`, the target may exist, by the rules of rename(2).
 pub(crate) fn rename(tx: &mut Tx<'_>, from: &FsPath, to: &FsPath, replace: bool) -> Result<Outcome, ApplyError> {
-    let (from, to) = (
-        &symlinks::resolve_writable(tx.rows(), from, FinalSymlink::Keep, Need::Name)?,
-        &symlinks::resolve_writable(tx.rows(), to, FinalSymlink::Keep, Need::Name)?,
-    );
-    let (Some(_), Some((above, name))) = (from.parent_and_name(), to.parent_and_name()) else {
+    let origin = symlinks::walk_writable(tx.rows(), from, FinalSymlink::Keep, Need::Name)?;
+    let destination = symlinks::walk_writable(tx.rows(), to, FinalSymlink::Keep, Need::Name)?;
+    let (from, to) = (&origin.path, &destination.path);
+    let Some((above, name)) = to.parent_and_name().filter(|_| !from.is_root()) else {
         return Err(Refusal::Root.into());
     };
-    let source = find(tx.rows(), from)?;
+    let source = match origin.end {
+        PathEnd::Entry { dentry, .. } => dentry,
+        _ => find(tx.rows(), from)?,
+    };
     if from == to {
         return answer(tx, to, source.ino);
     }
     if source.directory && from.holds(to) {
         return Err(Refusal::IntoItself.into());
     }
-    let parent = find_directory(tx.rows(), &above)?;
+    let parent = match destination.free_in {
+        Some(parent) => parent,
+        None => find_directory(tx.rows(), &above)?,
+    };
     if source.directory {
         protection::require_to_move(tx, from, source.ino)?;
         let (source, to) = (source.ino, (parent, name));
@@ -209,9 +214,8 @@ pub(crate) fn set_mode_and_time(
     Ok(())
 }
 
-/// Removes a file, directory or symlink for good, without the trash.
+/// Permanently removes the file, directory or symlink at a resolved path, without the trash.
 pub(crate) fn remove(tx: &mut Tx<'_>, path: &FsPath, recursive: bool) -> Result<Outcome, ApplyError> {
-    let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Keep, Need::Name)?;
     let ino = removable(tx.rows(), path, recursive)?;
     trail::destroy(tx, ino, path)?;
     let weight = destroy(tx, ino, path, AuditAction::Remove)?;

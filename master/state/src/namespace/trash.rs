@@ -43,13 +43,12 @@ pub(crate) fn begin(tx: &mut Tx<'_>, keep_ms: u64) -> Result<Outcome, RowsError>
     Ok(Outcome::Done)
 }
 
-/// Moves a file, directory or symlink to the trash, or removes it for good if the cluster keeps no trash.
+/// Moves the file, directory or symlink at a resolved path to the trash, or removes it permanently if the cluster keeps no trash.
 pub(crate) fn put(tx: &mut Tx<'_>, path: &FsPath, recursive: bool, wall_ms: i64) -> Result<Outcome, ApplyError> {
     let TrashTerms { keep_ms } = terms(tx.rows())?;
     if keep_ms == 0 {
         return names::remove(tx, path, recursive);
     }
-    let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Keep, Need::Name)?;
     let ino = names::removable(tx.rows(), path, recursive)?;
     if !trash_rule::protects(tx, path, ino)? {
         return names::remove(tx, path, recursive);
@@ -86,13 +85,12 @@ pub(crate) fn put(tx: &mut Tx<'_>, path: &FsPath, recursive: bool, wall_ms: i64)
     }
 }
 
-/// Removes a file, directory or symlink permanently, for a client that has asked for that.
+/// Permanently removes the file, directory or symlink at a resolved path, for a client that has asked for that.
 ///
 /// A program in a mount has not asked, and its removal must not fail. So if the key may not bypass the trash, a mutation uses it.
 pub(crate) fn bypass(tx: &mut Tx<'_>, path: &FsPath, recursive: bool, wall_ms: i64) -> Result<Outcome, ApplyError> {
     if tx.rows().rights().is_some() {
-        let found = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Keep, Need::Name)?;
-        match require_to_bypass(tx, found, names::removable(tx.rows(), found, recursive)?) {
+        match require_to_bypass(tx, path, names::removable(tx.rows(), path, recursive)?) {
             Err(ApplyError::Refused(_)) if tx.command.edit.time.is_some() => return put(tx, path, recursive, wall_ms),
             checked => checked?,
         }
