@@ -1,6 +1,6 @@
 //! The trash: the rows of a removal belong together, and only inodes that are due may be partly reclaimed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_protocol::ids::Ino;
 
@@ -9,6 +9,7 @@ use crate::namespace::trash;
 use crate::store::key::{
     Body, ClockKey, DentryKey, DirectoryExpiryKey, ExtentKey, KeptOpenKey, Key, NextDirectoryExpiryKey,
     ReclaimProgressKey, RemovedDirectoryKey, TotalKey, TrashKey, TrashPath, TrashPathKey, TrashTotal, TrashTotalKey,
+    TrashedNameKey,
 };
 
 impl Loaded {
@@ -95,8 +96,24 @@ impl Loaded {
                 "the stored total of the trash is {stored:?}, but a scan finds {total:?}"
             ));
         }
+        self.check_trashed_names(report);
         self.check_taken_apart(report);
         self.check_removed_directories(report);
+    }
+
+    /// Checks that each name counts its entries, and bounds their numbers.
+    fn check_trashed_names(&self, report: &mut Report) {
+        let mut counted = BTreeMap::<String, u64>::new();
+        for (TrashKey(ino), kept) in self.all::<TrashKey>().filter(|(_, kept)| kept.origin.is_some()) {
+            let row = TrashedNameKey::of(&kept.path);
+            if self.get(&row).is_none_or(|name| name.newest < kept.removed) {
+                report.find(format!("inode {ino} is missing from the names in the trash: {kept:?}"));
+            }
+            *counted.entry(row.0).or_default() += 1;
+        }
+        if !(self.all::<TrashedNameKey>().map(|(row, name)| (row.0, name.entries))).eq(counted) {
+            report.find("the names in the trash do not count its entries".to_owned());
+        }
     }
 
     /// Checks that each removed directory is going to expire.

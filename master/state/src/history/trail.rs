@@ -14,7 +14,7 @@ use super::{lookup, read};
 use crate::store::key::{
     self, AttributesKey, Body, Dentry, DentryKey, FormerPlace, HistoryKey, Inode, InodeKey, Key, Kind, LastHolder,
     LastHolderKey, LastPlace, LastState, LastStateKey, OldValue, Revision, SuccessorKey, TrashKey, TrashPathKey,
-    TrashRecord, Value as _,
+    TrashRecord, TrashedNameKey, Value as _,
 };
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::Tx;
@@ -185,6 +185,7 @@ pub(crate) fn rename(
     };
     let is_in_trash = !inode.is_directory()
         && to.as_str().strip_suffix('~') != Some(path.as_str())
+        && may_be_in_trash(tx, path)?
         && succeed(tx, (directory, path), &LastHolder { ino, removed: None })?;
     let is_young = inode.placed.is_some_and(|placed| tx.now() < placed.plus(TEMPORARY_MS));
     let has_past =
@@ -255,15 +256,23 @@ pub(crate) fn paths_of(rows: &dyn Rows, directory: Ino, name: &str) -> Result<Ve
 
 /// Records that the inode `ino` is about to be removed from `path` permanently.
 pub(crate) fn destroy(tx: &mut Tx<'_>, ino: Ino, path: &FsPath) -> Result<(), RowsError> {
+    if !may_be_in_trash(tx, path)? {
+        return Ok(());
+    }
     let inode = tx.require(&InodeKey(ino))?;
-    if tx.is_upgraded()
-        && !inode.is_directory()
+    if !inode.is_directory()
         && let Some(directory) = directory_of(tx.rows(), &inode, path)?
     {
         let removed = Some(state_of(tx.rows(), ino, &inode)?);
         succeed(tx, (directory, path), &LastHolder { ino, removed })?;
     }
     Ok(())
+}
+
+/// Returns whether the trash has an entry from feature level 6 with the last name of `path`, in any directory. Older entries need no
+/// successors, because only their owners may read them.
+fn may_be_in_trash(tx: &Tx<'_>, path: &FsPath) -> Result<bool, RowsError> {
+    Ok(tx.get(&TrashedNameKey::of(path))?.is_some())
 }
 
 /// Records that `holder` leaves `path` in `directory`, for the entries of the trash that may be its earlier states. Returns whether

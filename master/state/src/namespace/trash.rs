@@ -15,7 +15,7 @@ use gabion_protocol::path::FsPath;
 
 use super::symlinks::{self, FinalSymlink};
 use super::totals::Weight;
-use super::trash_rows::{count, is_directory_record};
+use super::trash_rows::{count, is_directory_record, remove_name};
 pub(crate) use super::trash_rows::{path_key, terms, total};
 use super::trashed_trees::{self, Found, REMOVALS_MAX};
 use super::{audit, entries, names, trash_guards, trash_rule, unlinked};
@@ -335,6 +335,7 @@ pub(crate) fn forget(tx: &mut Tx<'_>, ino: Ino) -> Result<Option<(TrashRecord, W
     trail::forget(tx, &kept)?;
     tx.delete(&path_key(&kept));
     tx.delete(&TrashKey(ino));
+    remove_name(tx, &kept)?;
     count(tx, weight, u64::wrapping_sub)?;
     Ok(Some((kept, weight)))
 }

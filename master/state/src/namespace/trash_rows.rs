@@ -9,9 +9,10 @@ use gabion_protocol::path::FsPath;
 use super::totals::Weight;
 use super::unlinked;
 use crate::history::trail;
+use crate::store::assertions::deduct;
 use crate::store::key::{
     self, Inode, Key as _, Revision, TrashKey, TrashPath, TrashPathKey, TrashRecord, TrashTerms, TrashTermsKey,
-    TrashTotal, TrashTotalKey,
+    TrashTotal, TrashTotalKey, TrashedNameKey,
 };
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::Tx;
@@ -61,7 +62,7 @@ pub(crate) fn insert(
     });
     let kept = TrashRecord {
         path: path.clone(),
-        removed: next_number(tx, path)?,
+        removed: add_name(tx, path)?,
         removed_ms: wall_ms,
         deadline: tx.now().plus(terms(tx.rows())?.keep_ms),
         origin,
@@ -74,17 +75,34 @@ pub(crate) fn insert(
     count(tx, weight, u64::wrapping_add)
 }
 
-/// Returns the number of the next removal of `path`. It is the revision, unless earlier removals have used that number up.
-fn next_number(tx: &Tx<'_>, path: &FsPath) -> Result<Revision, RowsError> {
+/// Counts a removal of `path` under its name, and returns its number. That is the revision, unless earlier removals have used it up.
+fn add_name(tx: &mut Tx<'_>, path: &FsPath) -> Result<Revision, RowsError> {
+    let mut removed = tx.moment();
     if !tx.is_upgraded() {
-        return Ok(tx.moment());
+        return Ok(removed);
     }
-    let now = TrashPathKey {
-        path: path.clone(),
-        removed: Reverse(tx.moment()),
-    };
-    let newest = key::scan::<TrashPathKey>(tx.rows(), &TrashPathKey::prefix(path.clone()), &key::after(&now), 1)?.pop();
-    Ok(newest.map_or_else(|| tx.moment(), |(row, _)| Revision(row.removed.0.0 + 1)))
+    let row = TrashedNameKey::of(path);
+    let mut name = tx.get(&row)?.unwrap_or_default();
+    if name.newest >= removed
+        && let Some((newest, _)) =
+            key::scan_prefix::<TrashPathKey>(tx.rows(), &TrashPathKey::prefix(path.clone()), 1)?.pop()
+    {
+        removed = removed.max(Revision(newest.removed.0.0 + 1));
+    }
+    (name.entries, name.newest) = (name.entries + 1, name.newest.max(removed));
+    tx.put(&row, &name);
+    Ok(removed)
+}
+
+/// Stops counting the removal `kept` under its name.
+pub(super) fn remove_name(tx: &mut Tx<'_>, kept: &TrashRecord) -> Result<(), RowsError> {
+    if kept.origin.is_some() {
+        let row = TrashedNameKey::of(&kept.path);
+        let mut name = tx.require(&row)?;
+        name.entries = deduct(name.entries, 1);
+        tx.set(&row, (name.entries > 0).then_some(&name));
+    }
+    Ok(())
 }
 
 /// Returns whether the entry `ino` is the empty copy of a directory that a restore has changed or renamed. That never counts as an

@@ -81,7 +81,7 @@ pub use total::{ChangeCount, Total};
 pub use trail::{FormerPlace, LastHolder, LastPlace, LastState, Trail};
 pub use trash::{
     KeptOpen, NextDirectoryExpiry, Readers, ReclaimProgress, RemovedDirectory, TrashGuard, TrashLosses, TrashPath,
-    TrashRecord, Truncation, Unlinked,
+    TrashRecord, TrashedName, Truncation, Unlinked,
 };
 pub use upload::{Resumable, UploadTarget, WriteLease};
 pub use versions::{Version, VersionExpiry, VersionRole, VersionedTree};

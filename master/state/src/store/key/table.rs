@@ -639,6 +639,10 @@ table! {
 
     /// The files that are being truncated to nothing in steps. The row of an abandoned truncation stays until the next one.
     Truncation = 124: TruncationKey(Ino) => Truncation,
+
+    /// The last names of the paths in the trash, without the entries from before feature level 6. Most names have no row, so a
+    /// removal or a rename needs only this lookup instead of a scan of [`Kind::TrashPath`].
+    TrashedName = 125: TrashedNameKey(String) => TrashedName,
 }
 
 /// Returns why a row does not decode as one with the key type `K`.

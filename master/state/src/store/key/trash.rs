@@ -5,7 +5,7 @@ use gabion_protocol::messages::master::{TrashCause, TrashLoss, TrashOrigin};
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
 
-use super::{Attributes, Revision, Value, decode_extended, encode_extended};
+use super::{Attributes, Revision, TrashedNameKey, Value, decode_extended, encode_extended};
 
 /// A removal that can be undone.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,6 +50,23 @@ impl Value for TrashRecord {
             origin: Some(origin),
             ..kept
         })
+    }
+}
+
+/// The entries of the trash whose paths end in one name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct TrashedName {
+    /// Their number.
+    pub entries: u64,
+    /// An upper bound for their [`TrashRecord::removed`].
+    pub newest: Revision,
+}
+
+impl TrashedNameKey {
+    /// Returns the key for `path`. An editor's backup, whose name ends in `~`, shares it with its file.
+    #[must_use]
+    pub fn of(path: &FsPath) -> Self {
+        Self(path.name().unwrap_or_default().trim_end_matches('~').to_owned())
     }
 }
 

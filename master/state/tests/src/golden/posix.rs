@@ -34,6 +34,8 @@ fn the_trail_of_an_inode_keeps_its_bytes() {
     assert_eq!(hex(&SnapshotAuthorKey { root: Ino(2), name: "s".into() }.encode()), "79000000000000000273");
     assert_eq!(hex(&LastHolderKey { parent: Ino(2), name: "f".into() }.encode()), "7a000000000000000266");
     assert_eq!(hex(&SuccessorKey { path: path("/f"), removed: Revision(2) }.encode()), "7b2f66000000000000000002");
+    assert_eq!(hex(&TrashedNameKey::of(&path("/d/f~")).encode()), "7d66");
+    assert_eq!(hex(&TrashedName { entries: 2, newest: Revision(3) }.encode()), "010203");
     assert_eq!(hex(&LastHolder { ino: Ino(3), removed: None }.encode()), "010300");
     assert_eq!(hex(&author.encode()), "01030172010161");
 }
