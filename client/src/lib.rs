@@ -137,9 +137,9 @@ pub use gabion_protocol::messages::master::{
     AuditQuery, AuditRecord, Capacity, ChangeOptions, CompactionStatus, ConnectionKind, DefaultAccess, Defaults, Entry,
     EntryKind, Extent, FileVersion, Health, KeptIn, KeyChange, KeyInfo, KeyList, KeyPage, KeyPlan, KeyQuery, KeyUse,
     ListedKey, Load, LockEnd, MasterInfo, Metadata, MetadataPage, Overview, OverviewDetails, OverviewParts, OwnRights,
-    Page, Period, Precondition, QuotaChange, QuotaLimits, QuotaReport, QuotaUse, Replica, ScheduleInfo, ScheduleRule,
-    ServerInfo, SnapshotDetails, SnapshotInfo, SourceRange, TrashAfter, TrashCause, TrashEntry, TrashId, TrashLoss,
-    TrashOrigin, TrashPage, TrashRef, TrashTotals, TreeProgress,
+    Page, Period, Precondition, QuotaChange, QuotaLimits, QuotaReport, QuotaUse, Replica, Requirement, ScheduleInfo,
+    ScheduleRule, ServerInfo, SnapshotDetails, SnapshotInfo, SourceRange, TrashAfter, TrashCause, TrashEntry, TrashId,
+    TrashLoss, TrashOrigin, TrashPage, TrashRef, TrashTotals, TreeProgress,
 };
 pub use gabion_protocol::path::PathError;
 pub use gabion_protocol::permissions::NewMode;

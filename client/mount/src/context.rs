@@ -9,7 +9,7 @@ use futures_util::future::OptionFuture;
 use gabion_client::terminal::Failure;
 use gabion_client::{
     AttributeFilter, ChangeOptions, Channel, ChannelOptions, Client, Error, ErrorCode, FileReader, FsPath, Ino, Leases,
-    Metadata, MetadataPage, Precondition, for_actors,
+    Metadata, MetadataPage, Precondition, Requirement, for_actors,
 };
 use gabion_protocol::access::Reach;
 use gabion_protocol::limits::{CHUNK_BYTES_DEFAULT, PACKET_BYTES};
@@ -51,6 +51,7 @@ pub(crate) struct Change {
     /// Attributes for what is at the place afterwards.
     pub(crate) update: Update,
     pub(crate) precondition: Option<Precondition>,
+    pub(crate) requirements: Vec<Requirement>,
     /// Whether a file that loses its last path is kept open.
     pub(crate) keep_open: bool,
     /// The attributes of the whiteout that a rename leaves at its source, if it leaves one.
@@ -65,6 +66,7 @@ impl Change {
             action,
             update: Update::default(),
             precondition: None,
+            requirements: Vec::new(),
             keep_open: false,
             whiteout: None,
             actor: None,
@@ -313,6 +315,7 @@ impl Context {
             action: change.action,
             options: ChangeOptions {
                 precondition: change.precondition,
+                requirements: change.requirements,
                 attributes,
                 keep_open: change.keep_open,
                 no_symlinks: false,

@@ -63,7 +63,10 @@ fn plain(
             what, replace: false, ..
         } => Op::Restore { what, to: Some(path) },
         EditAction::UpdateTarget => match update.changes.pop() {
-            Some(change) => Op::ChangeAttributes { path, change },
+            Some(change) => Op::ChangeAttributes {
+                path,
+                change: change.into(),
+            },
             None => Op::SetAttributes {
                 path,
                 mode: update.mode.take(),

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use gabion_client::{AttributeChange, ChangeOptions, Ino, Metadata, Precondition};
+use gabion_client::{ChangeOptions, Ino, Metadata, Precondition, Requirement};
 use gabion_protocol::messages::master::{Edit, EditAction, Mutated};
 
 use super::names::new_file;
@@ -50,7 +50,7 @@ impl Filesystem {
                 change.actor = Some(actor);
                 if is_sticky {
                     self.check_sticky(caller, from, leaving).await?;
-                    change.update.changes.push(AttributeChange::RequireInode(leaving));
+                    change.requirements.push(Requirement::Inode(leaving));
                 }
                 if !replaces {
                     return self.change_entries(author, &directories, &target, change).await;
@@ -157,7 +157,7 @@ impl Filesystem {
                     self.check_sticky(caller, one, leaving).await?;
                     self.check_sticky(caller, other, arriving).await?;
                     change.precondition = Some(Precondition::Inode(leaving));
-                    change.update.changes.push(AttributeChange::RequireInode(arriving));
+                    change.requirements.push(Requirement::Inode(arriving));
                 }
                 self.change_entries(author, &[one.0, other.0], &first, change).await
             };

@@ -86,22 +86,7 @@ impl Update {
                 is_same(owner, &file.attributes.owner) && is_same(group, &file.attributes.group)
             }
             AttributeChange::DropPrivileges => Permissions::of(file).mode_without_privileges() == file.entry.mode,
-            AttributeChange::Set { .. }
-            | AttributeChange::Create { .. }
-            | AttributeChange::Replace { .. }
-            | AttributeChange::Remove { .. }
-            | AttributeChange::DropSetgid
-            | AttributeChange::InheritGroup
-            | AttributeChange::Inherit { .. }
-            | AttributeChange::Implicit
-            | AttributeChange::Times { .. }
-            | AttributeChange::SettingsOf(_)
-            | AttributeChange::Undoable
-            | AttributeChange::Imported { .. }
-            | AttributeChange::RequireInode(_)
-            | AttributeChange::Versions(_)
-            | AttributeChange::RequireRevision(_)
-            | AttributeChange::RequireAncestor { .. } => false,
+            _ => false,
         };
         let is_same_mode = |mode| mode == file.entry.mode && file.attribute(ACCESS_ACL).is_none();
         self.mode.is_none_or(is_same_mode) && self.changes.iter().all(changes_nothing)

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use gabion_client::{
     AttributeChange, AttributeUpdate, ChangeOptions, Entry, EntryKind, FsPath, Ino, Metadata, Precondition,
-    QueuedChange, RangeWrite,
+    QueuedChange, RangeWrite, Requirement,
 };
 use gabion_protocol::checksum::{self, RunningCrc};
 use gabion_protocol::hint::{FileName, Origin, Position, WrittenRange};
@@ -156,24 +156,11 @@ impl Tree {
         require(edit.options.attributes.changes.iter().all(|change| match change {
             AttributeChange::Owner { owner, group } => is_storable(owner) && is_storable(group),
             AttributeChange::DropPrivileges | AttributeChange::InheritGroup => true,
-            AttributeChange::RequireInode(moved) => {
-                entries_of(edit).nth(1).and_then(|source| self.found_at(source)) == Some(*moved)
-            }
-            AttributeChange::Set { .. }
-            | AttributeChange::Create { .. }
-            | AttributeChange::Replace { .. }
-            | AttributeChange::Remove { .. }
-            | AttributeChange::DropSetgid
-            | AttributeChange::Inherit { .. }
-            | AttributeChange::Implicit
-            | AttributeChange::Times { .. }
-            | AttributeChange::SettingsOf(_)
-            | AttributeChange::Undoable
-            | AttributeChange::Imported { .. }
-            | AttributeChange::Versions(_)
-            | AttributeChange::RequireRevision(_)
-            | AttributeChange::RequireAncestor { .. } => false,
+            _ => false,
         }))?;
+        let moved = || entries_of(edit).nth(1).and_then(|source| self.found_at(source));
+        let holds = |requirement: &Requirement| Some(*requirement) == moved().map(Requirement::Inode);
+        require(edit.options.requirements.iter().all(holds))?;
         require(edit.options.attributes.mode.is_none_or(|mode| mode <= 0o7777))?;
         let mut entries = entries_of(edit);
         let Some((base, name)) = entries.next() else {

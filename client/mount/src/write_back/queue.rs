@@ -243,6 +243,7 @@ fn overtake(earlier: &mut VecDeque<Item>, mut removal: Item, file: Ino) -> Optio
         // A file that the rename has replaced must still be removed.
         edit.action = removal.edit().action.clone();
         edit.options.attributes.changes.clear();
+        edit.options.requirements.clear();
         matches!(edit.options.precondition, Some(Precondition::Inode(_)))
     });
     if let Some(place) = stored_at {

@@ -3,9 +3,7 @@
 
 use gabion_client::objects;
 use gabion_client::objects::DIRECTORY_MARKER;
-use gabion_client::{
-    AttributeChange, AttributeFilter, Error, ErrorCode, FsPath, Ino, KeyQuery, Precondition, QuotaLimits,
-};
+use gabion_client::{AttributeFilter, Error, ErrorCode, FsPath, Ino, KeyQuery, Precondition, QuotaLimits, Requirement};
 use gabion_protocol::messages::master::DirectoryUse;
 use gabion_protocol::permissions::Permissions;
 
@@ -79,8 +77,8 @@ pub(crate) async fn remove(
                 path.as_str()
             )));
         }
-        let in_top = AttributeChange::RequireAncestor { depth, directory };
-        let change = bucket.change(Some(Precondition::Inode(*ino)), vec![in_top]);
+        let mut change = bucket.change(Some(Precondition::Inode(*ino)), Vec::new());
+        change.requirements.push(Requirement::Ancestor { depth, directory });
         match store::optional(names.delete(path, change.if_unchanged(&found)).await) {
             Err(error) if error.code() == ErrorCode::NotEmpty => {
                 return Ok(Some(format!(

@@ -17,7 +17,7 @@ use gabion_client::objects::{self, DIRECTORY_MARKER, ETAG};
 use gabion_client::versions::{VERSIONS_DIRECTORY, VersionId};
 use gabion_client::{
     At, AttributeChange, AttributeFilter, AttributeUpdate, ChangeOptions, Client, DirOptions, Error, ErrorCode,
-    FileReader, FsPath, Ino, Metadata, Precondition,
+    FileReader, FsPath, Ino, Metadata, Precondition, Requirement,
 };
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::messages::master::Computed;
@@ -188,16 +188,13 @@ impl Bucket {
 
     /// As [`change`], for a path in this bucket. The change fails with `NotFound` if another directory has
     /// taken the bucket's name.
-    pub(crate) fn change(
-        &self,
-        precondition: Option<Precondition>,
-        mut changes: Vec<AttributeChange>,
-    ) -> ChangeOptions {
+    pub(crate) fn change(&self, precondition: Option<Precondition>, changes: Vec<AttributeChange>) -> ChangeOptions {
+        let mut options = change(precondition, changes);
         if let Some(directory) = self.allowed_by.as_ref().and_then(|settings| settings.directory) {
             let depth = self.path.names().count() as u32;
-            changes.push(AttributeChange::RequireAncestor { depth, directory });
+            options.requirements.push(Requirement::Ancestor { depth, directory });
         }
-        change(precondition, changes)
+        options
     }
 
     /// Removes the directories above `removed` that have become empty, unless another directory has taken the bucket's name.

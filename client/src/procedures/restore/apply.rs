@@ -15,7 +15,7 @@ use crate::procedures::transfer::conditional::attribute_changes;
 use crate::versions::VersionChange;
 use crate::{
     AttributeChange, AttributeUpdate, Attributes, ChangeOptions, Error, ErrorCode, FsPath, Ino, Metadata, Precondition,
-    QuotaChange, QuotaLimits,
+    QuotaChange, QuotaLimits, Requirement,
 };
 
 /// Returns the turn of a step. Steps of the same turn are independent of each other. Those that free space in a quota come first.
@@ -165,10 +165,11 @@ impl Restore {
 
     async fn edit(&self, path: &FsPath, action: EditAction, mut options: ChangeOptions) -> Result<Option<Ino>, Error> {
         let names = self.client.at(Ino::ROOT).no_symlinks();
-        let rest = options
-            .attributes
-            .changes
-            .split_off(options.attributes.changes.len().min(BATCH_ROWS_MAX));
+        let (changes, room) = (
+            &mut options.attributes.changes,
+            BATCH_ROWS_MAX.saturating_sub(options.requirements.len()),
+        );
+        let rest = changes.split_off(changes.len().min(room));
         let answer = names.send(Ino::ROOT, path, action, options).await.and_then(entry);
         let ino = answer
             .map_err(|error| Error::from(error).context(format!("cannot restore {path}")))?
@@ -209,10 +210,7 @@ impl Restore {
         let mut options = unchanged(present);
         if let Some((parent, _)) = path.parent_and_name() {
             let (depth, directory) = (parent.names().count() as u32, self.inode(&parent)?);
-            options
-                .attributes
-                .changes
-                .push(AttributeChange::RequireAncestor { depth, directory });
+            options.requirements.push(Requirement::Ancestor { depth, directory });
         }
         options.no_symlinks = true;
         if matches!(step.act, Act::Move | Act::Change) && client.is_upgraded() {
@@ -224,10 +222,7 @@ impl Restore {
         let wanted = match (step.act, step.wanted.as_deref(), present, &step.origin) {
             (Act::Move, _, Some(moved), Origin::Stored(from)) => {
                 options.precondition = Some(Precondition::Absent);
-                options
-                    .attributes
-                    .changes
-                    .push(AttributeChange::RequireInode(moved.entry.ino));
+                options.requirements.push(Requirement::Inode(moved.entry.ino));
                 let (from_base, from, replace) = (Ino::ROOT, from.clone(), false);
                 let action = EditAction::Rename {
                     from_base,
@@ -292,6 +287,7 @@ impl Restore {
                 extra.attributes.modified_ms.is_none() || !matches!(change, AttributeChange::Times { .. })
             });
             update.changes.extend(extra.attributes.changes);
+            options.requirements.extend(extra.requirements);
             options.precondition = extra.precondition.or(options.precondition);
         }
     }

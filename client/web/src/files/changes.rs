@@ -3,7 +3,7 @@
 use gabion_client::objects::edit_together;
 use gabion_client::procedures::Control;
 use gabion_client::procedures::restore::{self, Choice, Removals};
-use gabion_client::{AttributeChange, ChangeOptions, DirOptions, FsPath, Metadata, Precondition, TrashRef};
+use gabion_client::{ChangeOptions, DirOptions, FsPath, Metadata, Precondition, Requirement, TrashRef};
 use gabion_protocol::limits::{COPY_EXTENTS_MAX, LIST_PAGE_MAX};
 use gabion_protocol::messages::master::EditAction;
 use gabion_protocol::permissions::{Permissions, READ, SEARCH, WRITE};
@@ -74,10 +74,7 @@ impl Files {
             Err(_) => self.require_creatable(target).map(|_| Precondition::Absent)?,
         });
         let (depth, directory) = (target.path.names().count() as u32 - 1, target.parent()?.0.entry.ino);
-        change
-            .attributes
-            .changes
-            .push(AttributeChange::RequireAncestor { depth, directory });
+        change.requirements.push(Requirement::Ancestor { depth, directory });
         change.no_symlinks = true;
         Ok(change)
     }
@@ -141,9 +138,7 @@ impl Files {
             self.require((from, entry), WRITE, "move it")?;
         }
         let mut same = ChangeOptions::default();
-        same.attributes
-            .changes
-            .push(AttributeChange::RequireInode(entry.entry.ino));
+        same.requirements.push(Requirement::Inode(entry.entry.ino));
         self.at(old_parent.entry.ino)
             .move_to(&old_name, new_parent.entry.ino, &new_name, same)
             .await?;

@@ -190,7 +190,10 @@ async fn a_new_command_is_refused_until_the_upgrade_is_finished() {
     let (mut client, mut operator) = (cluster.client().await, cluster.peer(Role::Operator, "root"));
     client.run(mkdir("/a")).await.unwrap();
     let (path, change) = (path("/a"), AttributeChange::Implicit);
-    let command = client.command(Op::ChangeAttributes { path, change });
+    let command = client.command(Op::ChangeAttributes {
+        path,
+        change: change.into(),
+    });
     let refused = client.peer.ask(&command).await.unwrap_err();
     assert_eq!(
         (refused.code, refused.action),

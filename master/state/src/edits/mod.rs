@@ -88,7 +88,7 @@ pub(crate) fn apply(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, wall_ms: i
         compare(tx, precondition, target.found)?;
     }
     let path = target.path.as_ref().unwrap_or(&edit.path);
-    revisions::compare(tx, &edit.options.attributes.changes, path, target.found)?;
+    revisions::compare(tx, &edit.options.requirements, path, target.found)?;
     let kept = match (target.found, &target.path) {
         (Some(ino), Some(path)) if edit.options.keep_open => {
             matches!(tx.require(&InodeKey(ino))?.body, Body::File(_)).then_some((ino, path))
@@ -108,10 +108,11 @@ pub(crate) fn apply(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, wall_ms: i
     }
     if let Outcome::Entry(entry) = &applied.outcome {
         // The entry may be a directory that existed already, and a symlink may have led to it.
-        if may_change_nothing(edit) && edit.options.attributes != AttributeUpdate::default() {
+        let is_updated = edit.options.attributes != AttributeUpdate::default() || !edit.options.requirements.is_empty();
+        if may_change_nothing(edit) && is_updated {
             inodes::require(tx.rows(), entry.ino, Right::Write)?;
         }
-        update(tx, path, entry.ino, &edit.options.attributes)?;
+        update(tx, path, entry.ino, &edit.options)?;
     }
     tx.command.edit.original = None;
     Ok(applied)
@@ -357,12 +358,9 @@ fn act(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, target: &Target, wall_m
         EditAction::Restore { what, ino, replace } => {
             let update = &edit.options.attributes;
             let may_link = (update.mode, update.modified_ms) == (None, None)
-                && update.changes.iter().all(|change| {
-                    matches!(
-                        change,
-                        AttributeChange::RequireAncestor { .. } | AttributeChange::RequireRevision(_)
-                    ) || matches!(change, AttributeChange::Set { name, .. } if name.starts_with(HIDDEN_PREFIX))
-                });
+                && update.changes.iter().all(
+                    |change| matches!(change, AttributeChange::Set { name, .. } if name.starts_with(HIDDEN_PREFIX)),
+                );
             restores::install(tx, (what, *ino), path?, *replace, may_link)
         }
         EditAction::Revive { source } => revival::run(tx, source, path?).map(|()| Outcome::Done),
@@ -408,9 +406,10 @@ fn rename(
 }
 
 /// Sets the attributes of the inode `ino`, which an edit of `path` has left or created.
-fn update(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, update: &AttributeUpdate) -> Result<(), ApplyError> {
+fn update(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, options: &ChangeOptions) -> Result<(), ApplyError> {
+    let (update, requirements) = (&options.attributes, &options.requirements);
     names::check_mode(update.mode)?;
-    at_most(update.changes.len(), BATCH_ROWS_MAX)?;
+    at_most(update.changes.len() + requirements.len(), BATCH_ROWS_MAX)?;
     // A mode is not narrowed by an ACL that the same update removes.
     let removes_acl =
         |change: &AttributeChange| matches!(change, AttributeChange::Remove { name } if name == ACCESS_ACL);
@@ -429,8 +428,9 @@ fn update(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, update: &AttributeUpdate) ->
         Some((AttributeChange::Versions(VersionChange::EndDraft), others)) => (others, true),
         Some(_) | None => (&update.changes[..], false),
     };
-    if !changes.is_empty() {
-        attributes::change_of(tx, path, ino, changes)?;
+    // An edit with requirements always rewrites the attributes, so that the revision which it has required is used up.
+    if !changes.is_empty() || !requirements.is_empty() {
+        attributes::change_of(tx, path, ino, changes, requirements)?;
     }
     if ends_draft {
         drafts::end(tx, ino)?;

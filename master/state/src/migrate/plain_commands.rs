@@ -4,7 +4,7 @@
 //! and refusals are stored as rows, so they must stay exactly what the command's own release has stored.
 
 use gabion_protocol::ids::SessionId;
-use gabion_protocol::messages::master::{AttributeChange, FileTime, LinkChange, SizeHint};
+use gabion_protocol::messages::master::{AttributeChange, ChangeOrRequirement, FileTime, LinkChange, SizeHint};
 use gabion_protocol::path::FsPath;
 
 use crate::access::paths::Need;
@@ -55,7 +55,7 @@ pub(crate) fn run(tx: &mut Tx<'_>, session: SessionId, command: &ClientCommand, 
         Is::Link(LinkChange::ChangeAttributes { path, change }) => update(tx, (path, Keep), (None, None), Some(change)),
         Is::Link(LinkChange::SetAttributes { path, modified_ms, owner, group }) => {
             let change = AttributeChange::Owner { owner: owner.clone(), group: group.clone() };
-            update(tx, (path, Keep), (None, *modified_ms), (owner.is_some() || group.is_some()).then_some(&change))
+            update(tx, (path, Keep), (None, *modified_ms), (owner.is_some() || group.is_some()).then_some(&change.into()))
         }
         _ => unreachable!("`carry_out` has an arm for every other command"),
     }
@@ -71,7 +71,7 @@ fn update(
     tx: &mut Tx<'_>,
     (path, last): (&FsPath, FinalSymlink),
     (mode, modified_ms): (Option<u32>, Option<i64>),
-    change: Option<&AttributeChange>,
+    change: Option<&ChangeOrRequirement>,
 ) -> Result<Outcome, ApplyError> {
     names::check_mode(mode)?;
     let path = &symlinks::resolve_writable(tx.rows(), path, last, Need::WRITE)?;
@@ -83,12 +83,16 @@ fn update(
     if modified_ms.is_some() || (follows && change.is_none()) {
         names::set_mode_and_time(tx, ino, None, modified_ms.map(FileTime::from_ms))?;
     }
-    if let Some(changes) = change.map(std::slice::from_ref) {
-        revisions::compare(tx, changes, path, Some(ino))?;
+    if let Some(change) = change {
+        let (changes, requirements) = match change {
+            ChangeOrRequirement::Change(change) => (std::slice::from_ref(change), &[][..]),
+            ChangeOrRequirement::Requirement(requirement) => (&[][..], std::slice::from_ref(requirement)),
+        };
+        revisions::compare(tx, requirements, path, Some(ino))?;
         if follows {
             permissions::before_owner_change(tx, ino, changes)?;
         }
-        attributes::change_of(tx, path, ino, changes)?;
+        attributes::change_of(tx, path, ino, changes, requirements)?;
     }
     names::answer(tx, path, ino)
 }

@@ -4,7 +4,7 @@
 use gabion_protocol::access::hidden::{HIDDEN_PREFIX, STAMP_PREFIX};
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits;
-use gabion_protocol::messages::master::AttributeChange;
+use gabion_protocol::messages::master::{AttributeChange, Requirement};
 use gabion_protocol::path::FsPath;
 use gabion_protocol::permissions::SETGID;
 
@@ -21,18 +21,17 @@ pub(crate) fn change_of(
     path: &FsPath,
     ino: Ino,
     changes: &[AttributeChange],
+    requirements: &[Requirement],
 ) -> Result<(), ApplyError> {
-    if changes
-        .iter()
-        .any(|change| matches!(change, AttributeChange::RequireInode(required) if *required != ino))
-    {
+    let is_other = |requirement: &Requirement| matches!(requirement, Requirement::Inode(other) if *other != ino);
+    if requirements.iter().any(is_other) {
         return Err(Refusal::PreconditionFailed { found: None }.into());
     }
     if changes.contains(&AttributeChange::DropPrivileges) {
         let mode = permissions::mode_without_privileges(tx, ino)?;
         names::set_mode_and_time(tx, ino, Some(mode), None)?;
         // Most writes from a mount carry this change, and should not rewrite the attributes.
-        if changes.len() == 1 {
+        if changes.len() == 1 && requirements.is_empty() {
             return Ok(());
         }
     }
@@ -138,10 +137,7 @@ fn apply(
         | AttributeChange::SettingsOf(_)
         | AttributeChange::Undoable
         | AttributeChange::Imported { .. }
-        | AttributeChange::RequireInode(_)
         | AttributeChange::Versions(_) => {}
-        // This was compared before the command changed anything.
-        AttributeChange::RequireRevision(_) | AttributeChange::RequireAncestor { .. } => {}
         AttributeChange::Set { name, value }
         | AttributeChange::Create { name, value }
         | AttributeChange::Replace { name, value } => {

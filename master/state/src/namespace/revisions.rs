@@ -1,7 +1,7 @@
 //! The revision of an inode, with which a client makes a change depend on everything that it has read about that inode.
 
 use gabion_protocol::ids::Ino;
-use gabion_protocol::messages::master::{AttributeChange, FileVersion, InodeRevision};
+use gabion_protocol::messages::master::{FileVersion, InodeRevision, Requirement};
 use gabion_protocol::path::FsPath;
 
 use super::names;
@@ -19,29 +19,32 @@ pub(crate) fn of(rows: &dyn Rows, ino: Ino, inode: &Inode) -> Result<InodeRevisi
     })
 }
 
-/// Refuses a command whose `changes` require another directory above `path`, or another revision of the inode `found` there.
+/// Refuses a command that requires another directory above `path`, or another revision of the inode `found` there.
 pub(crate) fn compare(
     tx: &Tx<'_>,
-    changes: &[AttributeChange],
+    requirements: &[Requirement],
     path: &FsPath,
     found: Option<Ino>,
 ) -> Result<(), ApplyError> {
-    for change in changes {
-        if let AttributeChange::RequireAncestor { depth, directory } = *change {
-            let path = names::prefix(path, depth as usize);
-            if names::find(tx.rows(), &path)?.ino != directory {
-                return Err(Refusal::NotFound { path }.into());
+    for requirement in requirements {
+        match *requirement {
+            Requirement::Ancestor { depth, directory } => {
+                let path = names::prefix(path, depth as usize);
+                if names::find(tx.rows(), &path)?.ino != directory {
+                    return Err(Refusal::NotFound { path }.into());
+                }
             }
-        }
-        let AttributeChange::RequireRevision(required) = change else {
-            continue;
-        };
-        let ino = found.ok_or(Refusal::PreconditionFailed { found: None })?;
-        let inode = tx.require(&InodeKey(ino))?;
-        if of(tx.rows(), ino, &inode)? != *required {
-            let generation = inode.generation;
-            let found = Some(FileVersion { ino, generation });
-            return Err(Refusal::PreconditionFailed { found }.into());
+            Requirement::Revision(required) => {
+                let ino = found.ok_or(Refusal::PreconditionFailed { found: None })?;
+                let inode = tx.require(&InodeKey(ino))?;
+                if of(tx.rows(), ino, &inode)? != required {
+                    let generation = inode.generation;
+                    let found = Some(FileVersion { ino, generation });
+                    return Err(Refusal::PreconditionFailed { found }.into());
+                }
+            }
+            // This concerns the result of the action, so `attributes::change_of` compares it.
+            Requirement::Inode(_) => {}
         }
     }
     Ok(())

@@ -7,9 +7,9 @@ use gabion_protocol::ids::{Ino, RequestId};
 use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::mirrors::{MirrorAction, RoundAction};
 use gabion_protocol::messages::master::{
-    AdminStateChange, AttributeChange, Change, ClientCommand as CommandIn, Edit, EditAction, FileChange, HolderCommand,
-    LinkChange, Logged, QuotaChange, RangeChanges, Seal, SnapshotChange, SpliceAt, Stage, TrashRef, TreeCopy,
-    VersionAction, VersionChange, WriteBack,
+    AdminStateChange, AttributeChange, Change, ChangeOrRequirement, ClientCommand as CommandIn, Edit, EditAction,
+    FileChange, HolderCommand, LinkChange, Logged, QuotaChange, RangeChanges, Seal, SnapshotChange, SpliceAt, Stage,
+    TrashRef, TreeCopy, VersionAction, VersionChange, WriteBack,
 };
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
@@ -324,10 +324,10 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
         Is::Rename { from, to, .. } => on("rename ", from).and(" to ", to).writes(from).writes(to).needs_space(),
         Is::Remove { path, recursive } => on("remove ", path).writes(path).removes(if *recursive { Tree } else { Entries }),
         Is::MoveToTrash { path, .. } => on("remove ", path).writes(path).needs_space().removes(Entries),
-        Is::SetAttributes { path, .. } | Is::ChangeAttributes { path, change: AttributeChange::Remove { .. } } => on("change ", path).writes(path),
+        Is::SetAttributes { path, .. } | Is::ChangeAttributes { path, change: ChangeOrRequirement::Change(AttributeChange::Remove { .. }) } => on("change ", path).writes(path),
         Is::Link(LinkChange::SetAttributes { path, .. }) => on("change ", path).writes(path).needs_space(),
         Is::ChangeAttributes { path, change } | Is::Link(LinkChange::ChangeAttributes { path, change }) => {
-            on("change ", path).writes(path).needs_space().needs_upgrade(is_new(change))
+            on("change ", path).writes(path).needs_space().needs_upgrade(matches!(change, ChangeOrRequirement::Change(change) if is_new(change)))
         }
     }
 }

@@ -9,8 +9,10 @@
 //! | [`hints`] | the salvage hint of a chunk | a list in front of the write request |
 //! | [`metadata`] | the computed fields of an entry | extended attributes whose names begin with a NUL |
 //! | [`modes`] | the umask, and whether a mode was chosen | the upper bits of the mode |
+//! | [`requirements`] | the requirements of an edit | entries in its list of attribute changes |
 
 mod causes;
 mod hints;
 mod metadata;
 mod modes;
+pub(super) mod requirements;

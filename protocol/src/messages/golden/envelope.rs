@@ -46,7 +46,7 @@ pub(super) fn envelope() -> Vec<String> {
         reply(Err(WireError::redirect("h:1"))),
     ];
     let revision = master::InodeRevision { ino: Ino(300), changed: 4, has_quota: true };
-    let changes = [master::AttributeChange::RequireRevision(revision)];
+    let changes = [master::ChangeOrRequirement::Requirement(master::Requirement::Revision(revision))];
     [lines("master request", &requests), lines("master response", &responses), lines("attribute change", &changes)].concat()
 }
 

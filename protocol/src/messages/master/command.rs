@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    AttributeChange, CopyFiles, Edit, FileChange, FileVersion, QuotaChange, Seal, SizeHint, TrashId, TrashRef,
+    ChangeOrRequirement, CopyFiles, Edit, FileChange, FileVersion, QuotaChange, Seal, SizeHint, TrashId, TrashRef,
     TreeCopy, UploadOptions, WriteBack,
 };
 use crate::ids::{ChunkId, Ino, ReplicaNumber, RequestId, ServerId, UploadGeneration};
@@ -218,7 +218,7 @@ pub enum ClientCommand<S: Stage> {
     },
     /// The plain form of the edit `UpdateTarget`.
     #[doc(hidden)]
-    ChangeAttributes { path: FsPath, change: AttributeChange },
+    ChangeAttributes { path: FsPath, change: ChangeOrRequirement },
     /// Changes the content, replicas or write lease of an existing file. Answer: see each [`super::Change`].
     ChangeFile(FileChange),
     /// Changes the admin state of a chunkserver. For operators only. Answer: `Response::Done`.
@@ -361,7 +361,7 @@ pub enum LinkChange {
     },
     ChangeAttributes {
         path: FsPath,
-        change: AttributeChange,
+        change: ChangeOrRequirement,
     },
 }
 

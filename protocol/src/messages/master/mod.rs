@@ -20,6 +20,8 @@ mod response;
 mod security;
 mod servers;
 
+#[doc(hidden)]
+pub use super::encodings::requirements::ChangeOrRequirement;
 pub use admin::balance::{BalancePlan, ServerFill, ServerMoves};
 pub use admin::capacity::Capacity;
 pub use admin::chunk::{ChunkReport, ReplicaRepairState, ReplicaReport};
@@ -54,7 +56,7 @@ pub use command::{ClientCommand, LinkChange, Logged, Op, PlacementRequest, Reque
 pub use envelope::{
     Call, ChunkserverCall, CommandCall, CommandFields, Envelope, QueryFields, ReplyFields, RequestFields,
 };
-pub use files::attributes::{AttributeChange, Attributes, InodeRevision};
+pub use files::attributes::{AttributeChange, Attributes, InodeRevision, Requirement};
 pub use files::change::{Change, FileChange, SharedChunk, SpliceAt};
 pub use files::edit::{
     AttributeUpdate, ChangeOptions, ChangedRange, Edit, EditAction, Precondition, RangeChanges, SealedChunk,

@@ -88,7 +88,7 @@ pub(super) fn set(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, node: &Node, wall_ms
                 .into_iter()
                 .map(|(name, value)| AttributeChange::Set { name, value }),
         );
-        attributes::change_of(tx, path, ino, &changes)?;
+        attributes::change_of(tx, path, ino, &changes, &[])?;
     }
     let mut inode = tx.require(&InodeKey(ino))?;
     (inode.mode, inode.posix.accessed, inode.changed_ms) = (node.mode, node.accessed, Some(wall_ms));

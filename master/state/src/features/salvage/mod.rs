@@ -83,7 +83,7 @@ fn create(tx: &mut Tx<'_>, step: &SalvageStep, wall_ms: i64) -> Result<Ino, Appl
             name: SALVAGE_ATTRIBUTE.to_owned(),
             value: step.notes.clone().into_bytes(),
         };
-        attributes::change_of(tx, &step.path, file, &[notes])?;
+        attributes::change_of(tx, &step.path, file, &[notes], &[])?;
     }
     Ok(file)
 }

@@ -109,7 +109,7 @@ fn an_s3_secret_reaches_only_keys_that_may_write_its_file() {
         let (mut machine, mut ann, mut root) = confined();
         let secret = ClientCommand::ChangeAttributes {
             path: path("/t/b/f"),
-            change: set_attribute(S3_SECRET_ATTRIBUTE),
+            change: set_attribute(S3_SECRET_ATTRIBUTE).into(),
         };
         root.run_all(&mut machine, [secret, snapshot("/t/b")]);
         machine.change_keys(grant("ann", "/t/b", right));
@@ -157,7 +157,7 @@ fn ancestors_are_bare_and_a_granted_directory_cannot_be_replaced() {
         &mut machine,
         [ClientCommand::ChangeAttributes {
             path: path("/t"),
-            change: set_attribute("n"),
+            change: set_attribute("n").into(),
         }],
     );
     machine.read_as("ann", |rows| {

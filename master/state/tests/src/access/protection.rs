@@ -16,13 +16,19 @@ fn edit_at(at: &str, action: EditAction) -> ClientCommand {
 
 fn change_versions(at: &str, change: VersionChange) -> ClientCommand {
     let (path, change) = (path(at), AttributeChange::Versions(change));
-    ClientCommand::ChangeAttributes { path, change }
+    ClientCommand::ChangeAttributes {
+        path,
+        change: change.into(),
+    }
 }
 
 fn set_attribute(at: &str, name: &str) -> ClientCommand {
     let (name, value) = (name.to_owned(), b"value".to_vec());
     let (path, change) = (path(at), AttributeChange::Set { name, value });
-    ClientCommand::ChangeAttributes { path, change }
+    ClientCommand::ChangeAttributes {
+        path,
+        change: change.into(),
+    }
 }
 
 fn keep_one_replica(file: Ino) -> ClientCommand {

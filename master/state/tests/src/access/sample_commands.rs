@@ -89,8 +89,8 @@ pub(super) fn aimed_at(machine: &Machine, target: &Target, edit_options: &Change
         Write: Restore { what: other.trash.clone(), to: Some(free()) },
         Manage: EmptyTrash { entries: vec![target.trash.0] },
         Write: SetAttributes { path: file(), mode: Some(0o600), modified_ms: Some(9) },
-        Write: ChangeAttributes { path: file(), change: set_attribute("n") },
-        Write: Link(LinkChange::ChangeAttributes { path: directory().join("f").unwrap(), change: set_attribute("m") }),
+        Write: ChangeAttributes { path: file(), change: set_attribute("n").into() },
+        Write: Link(LinkChange::ChangeAttributes { path: directory().join("f").unwrap(), change: set_attribute("m").into() }),
         Write: ChangeFile(change_file(Change::Truncate { length: 0 })),
         Write: Edit(Box::new(Edit { base: ino, path: path("/"), action: EditAction::Update, options: edit_options.clone() })),
         Write: Mutate(vec![touch.clone()]),
@@ -124,7 +124,7 @@ pub(super) fn aimed_at(machine: &Machine, target: &Target, edit_options: &Change
     let links = samples! { LinkChange:
         Write: Make { path: file(), target: text(), replace: true, parents: true, modified_ms: None },
         Write: SetAttributes { path: file(), modified_ms: Some(9), owner: Some(text()), group: None },
-        Write: ChangeAttributes { path: file(), change: set_attribute("n") },
+        Write: ChangeAttributes { path: file(), change: set_attribute("n").into() },
     };
     let tree_copies = samples! { TreeCopy:
         Write: Begin { source: other.directory.clone(), to: free(), parents: true, keep_times: true },

@@ -18,7 +18,10 @@ fn a_command_that_needs_the_upgrade_changes_nothing_and_may_be_repeated() {
     let before = machine.rows.clone();
     let mut client = Client::new(&machine, 1);
     let (path, change) = (path("/"), AttributeChange::Implicit);
-    let command = client.command(ClientCommand::ChangeAttributes { path, change });
+    let command = client.command(ClientCommand::ChangeAttributes {
+        path,
+        change: change.into(),
+    });
     for _ in 0..2 {
         let refused = machine.apply(&command).0;
         assert_eq!(refused, Err(Refusal::Level { needs: 6, level: 5 }));

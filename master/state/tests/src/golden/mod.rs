@@ -573,7 +573,13 @@ fn attributes(golden: &mut Golden) {
         value: vec![0, 255],
     };
     let path = path("/a");
-    golden.client("change_attributes", ClientCommand::ChangeAttributes { path, change });
+    golden.client(
+        "change_attributes",
+        ClientCommand::ChangeAttributes {
+            path,
+            change: change.into(),
+        },
+    );
 }
 
 fn resumable(golden: &mut Golden) {

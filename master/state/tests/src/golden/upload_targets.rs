@@ -11,7 +11,7 @@ pub(super) fn all(golden: &mut Golden) {
     golden.row("upload_target", &UploadTargetKey(Ino(2)), &target);
     let change = LinkChange::ChangeAttributes {
         path: path("/a"),
-        change: AttributeChange::Remove { name: "a".to_owned() },
+        change: AttributeChange::Remove { name: "a".to_owned() }.into(),
     };
     golden.client("link.change_attributes", ClientCommand::Link(change));
 }

@@ -13,7 +13,8 @@ impl Model {
             change: AttributeChange::Owner {
                 owner: Some(owner.to_owned()),
                 group: None,
-            },
+            }
+            .into(),
         };
         if let Some((outcome, ())) = self.compare(command, expected) {
             self.owners.insert(entry(Ok(outcome)).ino, owner.to_owned());

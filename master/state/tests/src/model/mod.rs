@@ -1171,7 +1171,7 @@ impl Model {
         };
         let root = ClientCommand::ChangeAttributes {
             path: FsPath::root(),
-            change: nobody,
+            change: nobody.into(),
         };
         entry(client.run(&mut self.machine, root));
         self.machine.tick(SETTINGS.session_ms);

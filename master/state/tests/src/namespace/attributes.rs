@@ -2,15 +2,18 @@
 
 use gabion_protocol::limits::{ATTRIBUTES_BYTES_MAX, NAME_BYTES_MAX};
 use gabion_protocol::messages::master::{
-    AttributeChange, AttributeFilter, Attributes, ChangeOptions, Edit, EditAction, Metadata, QuotaChange, QuotaLimits,
-    TreeCopy,
+    AttributeChange, AttributeFilter, Attributes, ChangeOptions, ChangeOrRequirement, Edit, EditAction, Metadata,
+    QuotaChange, QuotaLimits, Requirement, TreeCopy,
 };
 
 use crate::*;
 use gabion_state::key::Kind;
 
 fn change(at: &str, change: AttributeChange) -> ClientCommand {
-    ClientCommand::ChangeAttributes { path: path(at), change }
+    ClientCommand::ChangeAttributes {
+        path: path(at),
+        change: change.into(),
+    }
 }
 
 pub(super) fn set(at: &str, name: &str, value: &[u8]) -> ClientCommand {
@@ -264,14 +267,10 @@ fn an_edit_that_requires_a_revision_fails_after_any_change() {
             let refusal = client.refused(&mut machine, if_unchanged(action, &before));
             assert_eq!(refusal, ErrorCode::PreconditionFailed);
         }
-        let change = ChangeOptions::default()
-            .if_unchanged(&before)
-            .attributes
-            .changes
-            .remove(0);
+        let required = Requirement::Revision(before.revision.unwrap());
         let alone = ClientCommand::ChangeAttributes {
             path: path("/d"),
-            change,
+            change: ChangeOrRequirement::Requirement(required),
         };
         assert_eq!(client.refused(&mut machine, alone), ErrorCode::PreconditionFailed);
         let removal = if_unchanged(EditAction::Remove, &inspect(&machine, "/d"));
@@ -294,14 +293,9 @@ fn an_edit_can_require_the_directory_above_it() {
     let mut machine = Machine::new();
     machine.apply(&Command::SetLevel { level: 4 }).0.unwrap();
     let mut client = Client::new(&machine, 1);
-    let require = |depth, directory| AttributeChange::RequireAncestor { depth, directory };
-    assert_eq!(
-        gabion_protocol::messages::encode(&require(2, Ino(300))),
-        [8, 2, 0xac, 2]
-    );
     let create = |depth, directory| {
         let mut options = ChangeOptions::default();
-        options.attributes.changes.push(require(depth, directory));
+        options.requirements.push(Requirement::Ancestor { depth, directory });
         edit(
             "/d/e/f",
             EditAction::Mkdir {

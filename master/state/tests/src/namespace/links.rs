@@ -193,7 +193,8 @@ fn a_link_has_attributes_of_its_own() {
         change: AttributeChange::Set {
             name: "a".to_owned(),
             value: vec![1],
-        },
+        }
+        .into(),
     });
     machine.apply(&Command::SetLevel { level: LEVEL_KNOWN });
     entry(client.run(&mut machine, set));

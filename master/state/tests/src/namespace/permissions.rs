@@ -82,7 +82,7 @@ fn a_copy_opens_nothing_and_passes_no_privileges_on() {
         let (owner, group) = (Some("root".to_owned()), None);
         let chown = ClientCommand::ChangeAttributes {
             path: path("/program"),
-            change: AttributeChange::Owner { owner, group },
+            change: AttributeChange::Owner { owner, group }.into(),
         };
         let ops = [
             copy("/shared", "/private"),

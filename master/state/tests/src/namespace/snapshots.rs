@@ -28,7 +28,10 @@ fn own(at: &str, owner: &str) -> ClientCommand {
         owner: Some(owner.to_owned()),
         group: None,
     };
-    ClientCommand::ChangeAttributes { path: path(at), change }
+    ClientCommand::ChangeAttributes {
+        path: path(at),
+        change: change.into(),
+    }
 }
 
 fn rows_of(machine: &Machine, kind: Kind) -> usize {

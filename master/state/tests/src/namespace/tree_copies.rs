@@ -41,7 +41,8 @@ impl World {
             change: AttributeChange::Owner {
                 owner: Some("ann".to_owned()),
                 group: None,
-            },
+            }
+            .into(),
         });
         world
     }
@@ -172,7 +173,8 @@ fn changes_meanwhile_do_not_show() {
             change: AttributeChange::Owner {
                 owner: Some("bob".to_owned()),
                 group: None,
-            },
+            }
+            .into(),
         },
         rename("/d/a/deep", "/moved", false),
         remove("/d/f", false),
@@ -208,7 +210,8 @@ fn an_owner_given_meanwhile_does_not_show() {
             change: AttributeChange::Owner {
                 owner: Some("bob".to_owned()),
                 group: None,
-            },
+            }
+            .into(),
         });
     }
     assert!(!w.kinds().contains(&Kind::History));

@@ -78,7 +78,7 @@ fn changes(at: &str) -> Vec<ClientCommand> {
         ClientCommand::Mkdir { path: path(at), parents: true, mode: 0o755 },
         ClientCommand::CreateFile { path: path(at), options: replacing() },
         ClientCommand::SetAttributes { path: path(at), mode: Some(0o777), modified_ms: Some(9) },
-        ClientCommand::ChangeAttributes { path: path(at), change: owner },
+        ClientCommand::ChangeAttributes { path: path(at), change: owner.into() },
         ClientCommand::Copy(copy),
         link("x", at),
         remove(at, true),

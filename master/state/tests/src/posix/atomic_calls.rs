@@ -1,7 +1,9 @@
 //! Changes whose effect depends on the state that the masters find.
 
 use gabion_protocol::limits::KEEP_OPEN_MS;
-use gabion_protocol::messages::master::{Allocation, AttributeChange, Change, CommandFields, FileChange, TrashRef};
+use gabion_protocol::messages::master::{
+    Allocation, AttributeChange, Change, CommandFields, FileChange, Requirement, TrashRef,
+};
 
 use super::*;
 
@@ -192,10 +194,6 @@ fn only_the_client_that_has_claimed_a_removed_file_can_change_it() {
 
 #[test]
 fn a_rename_or_an_exchange_can_require_the_inode_that_it_moves() {
-    assert_eq!(
-        gabion_protocol::messages::encode(&AttributeChange::RequireInode(Ino(300))),
-        [9, 0xac, 2]
-    );
     for action in [
         EditAction::Rename {
             from_base: Ino::ROOT,
@@ -215,12 +213,7 @@ fn a_rename_or_an_exchange_can_require_the_inode_that_it_moves() {
             (file, Ok(())),
         ] {
             let mut moving = mutation(Ino::ROOT, "/g", action.clone());
-            moving
-                .edit
-                .options
-                .attributes
-                .changes
-                .push(AttributeChange::RequireInode(required));
+            moving.edit.options.requirements.push(Requirement::Inode(required));
             assert_eq!(world.mutate(vec![moving]).map(drop), result);
             assert_eq!(world.stat(Ino::ROOT, "/g").unwrap().entry.ino, required);
         }

@@ -102,6 +102,7 @@ pub(crate) fn edits() -> Vec<String> {
         };
         let options = ChangeOptions {
             precondition: Some(precondition),
+            requirements: Vec::new(),
             attributes,
             keep_open: true,
             no_symlinks: false,

@@ -48,7 +48,7 @@ pub(crate) fn responses() -> Vec<master::Response> {
 pub(crate) fn attributes() -> Vec<String> {
     let change = master::LinkChange::ChangeAttributes {
         path: path(),
-        change: master::AttributeChange::Remove { name: "a".into() },
+        change: master::AttributeChange::Remove { name: "a".into() }.into(),
     };
     lines("op", &[master::Op::Link(change)])
 }

@@ -42,7 +42,7 @@ pub(crate) fn atomic_calls() -> Vec<String> {
         AttributeChange::DropPrivileges,
         AttributeChange::InheritGroup,
     ];
-    [lines("edit action", &allocations.map(EditAction::Allocate)), lines("attribute change", &changes), lines("command fields", &[master::CommandFields::default().claims(true)]),
+    [lines("edit action", &allocations.map(EditAction::Allocate)), lines("attribute change", &changes.map(listed)), lines("command fields", &[master::CommandFields::default().claims(true)]),
      lines("metadata read", &[master::MetadataRead::ListStored { after: Some("a".to_owned()) }])].concat()
 }
 
@@ -72,10 +72,14 @@ fn golden_actions_of_level_6() {
     );
 }
 
+fn listed(change: master::AttributeChange) -> master::ChangeOrRequirement {
+    change.into()
+}
+
 #[test]
 fn golden_permissions() {
     assert_eq!(
-        lines("", &[master::AttributeChange::Inherit { mode: 0o644 }]),
+        lines("", &[listed(master::AttributeChange::Inherit { mode: 0o644 })]),
         [" 0ba403"]
     );
     assert_eq!(
@@ -98,7 +102,7 @@ fn golden_permissions() {
 
 #[test]
 fn golden_clocks_and_implicit_directories() {
-    assert_eq!(lines("", &[master::AttributeChange::Implicit]), [" 0d"]);
+    assert_eq!(lines("", &[listed(master::AttributeChange::Implicit)]), [" 0d"]);
     assert_eq!(lines("", &[master::Call::Clock { wall_ms: 2 }]), [" 1104"]);
     assert_eq!(lines("", &[master::Response::Clock { wall_ms: 2 }]), [" 6904"]);
 }
@@ -107,7 +111,7 @@ fn golden_clocks_and_implicit_directories() {
 fn golden_imports_and_sign_ins() {
     let (created_ms, is_null) = (2, true);
     assert_eq!(
-        lines("", &[master::AttributeChange::Imported { created_ms, is_null }]),
+        lines("", &[listed(master::AttributeChange::Imported { created_ms, is_null })]),
         [" 0c0401"]
     );
     let (person, groups) = ("a".to_owned(), Some(vec!["g".to_owned()]));
@@ -132,9 +136,9 @@ fn golden_restores() {
         accessed: master::FileTime::new(2, 5),
     };
     let settings = master::AttributeChange::SettingsOf(FsPath::root());
-    assert_eq!(lines("", &[times, settings]), [" 0e02030405", " 0f012f"]);
-    assert_eq!(lines("", &[master::AttributeChange::DropSetgid]), [" 10"]);
-    assert_eq!(lines("", &[master::AttributeChange::Undoable]), [" 11"]);
+    assert_eq!(lines("", &[times, settings].map(listed)), [" 0e02030405", " 0f012f"]);
+    assert_eq!(lines("", &[listed(master::AttributeChange::DropSetgid)]), [" 10"]);
+    assert_eq!(lines("", &[listed(master::AttributeChange::Undoable)]), [" 11"]);
     assert_eq!(
         lines("", &[master::MetadataRead::ListTrashed { after: None }]),
         [" 0600"]

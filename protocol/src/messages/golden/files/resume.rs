@@ -54,7 +54,10 @@ fn attribute_ops() -> Vec<master::Op> {
         AttributeChange::Remove { name: "n".into() },
     ];
     changes
-        .map(|change| Op::ChangeAttributes { path: path(), change })
+        .map(|change| Op::ChangeAttributes {
+            path: path(),
+            change: change.into(),
+        })
         .into()
 }
 

@@ -5,7 +5,7 @@ use crate::messages::golden::*;
 #[rustfmt::skip]
 pub(crate) fn versions() -> Vec<String> {
     use master::{
-        AttributeChange, DefaultRetention, EditAction, KeyQuery, ListedVersion, Metadata, MetadataRead, Query, Response,
+        ChangeOrRequirement, DefaultRetention, EditAction, KeyQuery, ListedVersion, Metadata, MetadataRead, Query, Response,
         Retention, RetentionMode, RetentionPeriod, VersionAction, VersionChange, VersionId, VersionInfo, VersionPage, VersionState, Versioning,
     };
     let retention = Some(Retention { mode: RetentionMode::Compliance, until_ms: 300 });
@@ -25,7 +25,7 @@ pub(crate) fn versions() -> Vec<String> {
     let page = VersionPage { versions: vec![listed], next: Some(master::version_position("a", 9)) };
     let metadata = Box::new(Metadata { generation: 2, changed_ms: 3, ..Metadata::new(entry()) });
     [
-        lines("attribute change", &changes.map(AttributeChange::Versions)),
+        lines("attribute change", &changes.map(ChangeOrRequirement::from)),
         lines("edit action", &actions.map(EditAction::Version)),
         lines("version state", &states),
         lines("metadata read", &[MetadataRead::Version { id: Some(VersionId::Null) }]),

@@ -18,7 +18,7 @@ pub struct Attributes {
     pub extended: Vec<(String, Vec<u8>)>,
 }
 
-/// A change of [`Attributes`].
+/// A change of [`Attributes`]. The order is the format: append only.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AttributeChange {
     /// Sets owner and group. An empty one removes it, `None` leaves it as it is.
@@ -60,20 +60,6 @@ pub enum AttributeChange {
     /// If the directory that contains the entry has the setgid bit, gives the entry that directory's group. A subdirectory gets
     /// the bit too. This applies after all other changes.
     InheritGroup,
-    /// Changes nothing, but fails the whole command with [`crate::ErrorCode::PreconditionFailed`] unless the inode had this revision
-    /// when the command began.
-    RequireRevision(InodeRevision),
-    /// Changes nothing, but fails the whole command with [`crate::ErrorCode::NotFound`] unless the beginning of its path leads to
-    /// this directory.
-    RequireAncestor {
-        /// The number of names in the path of the directory.
-        depth: u32,
-        /// The directory.
-        directory: Ino,
-    },
-    /// Changes nothing, but fails the whole command with [`crate::ErrorCode::PreconditionFailed`] unless the changes apply to this
-    /// inode. In a rename or an exchange, they apply to the inode that arrives.
-    RequireInode(Ino),
     /// Changes the versioning of a directory, or the lock of a version.
     Versions(VersionChange),
     /// In a rename, gives the file the permissions that it would get if it were created at its new path. This applies before all
@@ -113,6 +99,24 @@ impl From<VersionChange> for AttributeChange {
     fn from(change: VersionChange) -> Self {
         Self::Versions(change)
     }
+}
+
+/// A condition of an edit. An edit can have any number of these, besides the one precondition about what is at its place.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Requirement {
+    /// The inode at the place has this revision when the edit begins. Otherwise the error is
+    /// [`crate::ErrorCode::PreconditionFailed`].
+    Revision(InodeRevision),
+    /// The beginning of the path leads to this directory. Otherwise the error is [`crate::ErrorCode::NotFound`].
+    Ancestor {
+        /// The number of names in the path of the directory.
+        depth: u32,
+        /// The directory.
+        directory: Ino,
+    },
+    /// This inode is at the place afterwards, so it is the one that a rename or an exchange moves there. Otherwise the error is
+    /// [`crate::ErrorCode::PreconditionFailed`].
+    Inode(Ino),
 }
 
 /// Changes with the content, the attributes, the names and the quota of an inode, but not with the entries of a directory

@@ -7,8 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use super::versions::{VersionAction, VersionChange};
 use crate::ids::{Ino, UploadGeneration};
+use crate::messages::encodings::requirements::EncodedOptions;
 use crate::messages::master::{
-    Allocation, AttributeChange, FileVersion, Metadata, Seal, SharedRange, SpecialFile, TrashRef, UploadOptions,
+    Allocation, AttributeChange, FileVersion, Metadata, Requirement, Seal, SharedRange, SpecialFile, TrashRef,
+    UploadOptions,
 };
 use crate::path::FsPath;
 
@@ -197,10 +199,13 @@ pub struct SourceRange {
 
 /// What must hold before a change, and what is done in the same step.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(from = "EncodedOptions", into = "EncodedOptions")]
 pub struct ChangeOptions {
     /// What must be at the place that is changed. If it is not, nothing changes and the answer is
     /// [`crate::ErrorCode::PreconditionFailed`].
     pub precondition: Option<Precondition>,
+    /// What else must hold. These count towards the limit of [`AttributeUpdate::changes`].
+    pub requirements: Vec<Requirement>,
     /// Attributes for what is at the place afterwards.
     pub attributes: AttributeUpdate,
     /// Whether a file that the change deletes or replaces stays, to be read and written by its inode, for
@@ -217,9 +222,7 @@ impl ChangeOptions {
     /// fails with [`crate::ErrorCode::PreconditionFailed`]. This adds no condition unless `found` has a [`Metadata::revision`].
     #[must_use]
     pub fn if_unchanged(mut self, found: &Metadata) -> Self {
-        self.attributes
-            .changes
-            .extend(found.revision.map(AttributeChange::RequireRevision));
+        self.requirements.extend(found.revision.map(Requirement::Revision));
         self
     }
 }

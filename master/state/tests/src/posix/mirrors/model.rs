@@ -52,9 +52,9 @@ fn change(world: &mut World, random: &mut Random) {
         ),
         _ => {
             let name = random.below(2).to_string();
-            let attribute = |change| ClientCommand::ChangeAttributes {
+            let attribute = |change: AttributeChange| ClientCommand::ChangeAttributes {
                 path: path(&old),
-                change,
+                change: change.into(),
             };
             let _ = world.run(match random.below(8) {
                 0 | 1 => remove(&old, true),

@@ -234,7 +234,10 @@ fn a_round_that_replaces_the_s3_metadata_of_a_retained_version_locks_its_base() 
     let (mut source, mut target) = pair();
     let set = |world: &mut World, at: &str, change: AttributeChange| {
         world
-            .run(ClientCommand::ChangeAttributes { path: path(at), change })
+            .run(ClientCommand::ChangeAttributes {
+                path: path(at),
+                change: change.into(),
+            })
             .unwrap();
     };
     let attribute = |name: &str, value: u8| AttributeChange::Set {
@@ -312,7 +315,10 @@ fn the_lock_of_a_folder_and_the_loss_of_an_encoding_reach_the_target() {
         ("/m/folder", VersionChange::LegalHold(true).into()),
     ] {
         source
-            .run(ClientCommand::ChangeAttributes { path: path(at), change })
+            .run(ClientCommand::ChangeAttributes {
+                path: path(at),
+                change: change.into(),
+            })
             .unwrap();
         target.follow(&mut source);
     }
