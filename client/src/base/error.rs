@@ -411,39 +411,13 @@ impl From<Error> for io::Error {
     }
 }
 
-/// The step that an error's message names as failed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum FailedStep<'a> {
-    /// The message gives only a reason.
-    Unnamed,
-    /// The message names a step and gives no reason.
-    Alone,
-    /// The message names a step, possibly with a path, and gives a reason.
-    WithReason { step: &'a str, reason: &'a str },
-}
-
-impl<'a> FailedStep<'a> {
-    /// FALLBACK for the released format of [`WireError`], which has one field for `cannot STEP: REASON`. This is the only
-    /// place that reads a message. It decides only how a text is worded, never what is done.
-    fn of(error: &'a Error) -> Self {
-        let message = error.details().message.as_str();
-        match message.split_once(": ") {
-            _ if !message.starts_with("cannot ") => Self::Unnamed,
-            Some((step, reason)) if !reason.is_empty() => Self::WithReason { step, reason },
-            _ => Self::Alone,
-        }
-    }
-}
-
 /// Returns `error` as the reason why `what`, done with `path`, failed. `what` replaces the step that a server has named,
 /// unless that step is about something else: another path, or a token.
 pub(crate) fn retold(what: String, path: &FsPath, error: impl Into<Error>) -> Error {
     let mut error: Error = error.into();
-    if let FailedStep::WithReason { step, reason } = FailedStep::of(&error)
-        && (!step.contains('/') || step.ends_with(path.as_str()))
-        && error.code() != ErrorCode::BadToken
-    {
-        error.0.details.message = reason.to_owned();
+    let is_same_subject = |step: &str| !step.contains('/') || step.ends_with(path.as_str());
+    if error.details().step().is_some_and(is_same_subject) && error.code() != ErrorCode::BadToken {
+        error.0.details.message = error.details().reason().to_owned();
     }
     error.context(what)
 }
@@ -490,9 +464,9 @@ impl<T, E: Into<Error>> Context<T> for Result<T, E> {
     fn context<D: fmt::Display>(self, what: impl FnOnce() -> D) -> Result<T, Error> {
         self.map_err(|error| {
             let error: Error = error.into();
-            match FailedStep::of(&error) {
-                FailedStep::Unnamed => error.context(what()),
-                FailedStep::Alone | FailedStep::WithReason { .. } => error,
+            match error.details().step() {
+                None => error.context(what()),
+                Some(_) => error,
             }
         })
     }

@@ -10,9 +10,11 @@
 //! | [`metadata`] | the computed fields of an entry | extended attributes whose names begin with a NUL |
 //! | [`modes`] | the umask, and whether a mode was chosen | the upper bits of the mode |
 //! | [`requirements`] | the requirements of an edit | entries in its list of attribute changes |
+//! | [`steps`] | the step that has failed | the beginning of the error's message |
 
 mod causes;
 mod hints;
 mod metadata;
 mod modes;
 pub(super) mod requirements;
+mod steps;
