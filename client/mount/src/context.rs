@@ -16,7 +16,7 @@ use gabion_protocol::limits::{CHUNK_BYTES_DEFAULT, PACKET_BYTES};
 use gabion_protocol::locks::LockScope;
 use gabion_protocol::messages::master::{Actor, Edit, EditAction, Mutated};
 use gabion_protocol::output::note;
-use gabion_protocol::permissions::NewMode;
+use gabion_protocol::permissions::{AskedMode, NewMode};
 use gabion_protocol::process::write_time_us;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -232,14 +232,13 @@ impl Context {
         self.has_acls.load(Ordering::Relaxed)
     }
 
-    /// Returns the number by which a command asks for `mode`. Without ACLs, the kernel has applied the `umask` already,
+    /// Returns how a command asks for `mode`. Without ACLs, the kernel has applied the `umask` already,
     /// so the program may have asked for no more than `mode`, and a default ACL must not add to it.
-    pub(crate) fn new_mode(&self, mode: u32, umask: u32) -> u32 {
-        if self.has_acls() {
-            NewMode::masked(mode, umask).encode()
-        } else {
-            NewMode::chosen(mode).encode()
-        }
+    pub(crate) fn new_mode(&self, mode: u32, umask: u32) -> AskedMode {
+        AskedMode::Full(match self.has_acls() {
+            true => NewMode::masked(mode, umask),
+            false => NewMode::chosen(mode),
+        })
     }
 
     /// Whether the process is about to end, and only stores what is buffered.

@@ -151,7 +151,7 @@ mod tests {
             (with_acl("u::rw,g:art:rw,g::r,o::-"), NewEntry::File, 0, [0o640, 0o660]),
             (windows, NewEntry::File, 0, [0o600, 0o600]),
         ] {
-            let asked = NewMode::decode(NewMode::copy(&source, kind, umask).encode(), kind);
+            let asked = NewMode::copy(&source, kind, umask);
             let found = [&plain, &team].map(|above| decide(Intent::New(asked, Destination::In(above)), kind).mode());
             assert_eq!(found, expected, "{source:?}");
         }

@@ -19,7 +19,7 @@ pub use check::{Account, READ, SEARCH, WRITE};
 pub use guards::{Guard, PastAccess};
 pub use intent::{Destination, Intent, Lost, decide};
 pub use linux::{LINUX_ACCESS_ACL, LINUX_DEFAULT_ACL};
-pub use new_mode::{NewMode, USUAL_UMASK};
+pub use new_mode::{AskedMode, NewMode, USUAL_UMASK};
 pub use text::{ACL_BYTES_MAX, AclError};
 
 use crate::messages::master::{Attributes, Metadata, without_privileges};

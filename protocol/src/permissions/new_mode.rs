@@ -1,5 +1,7 @@
 //! What a command asks for when it creates an entry.
 
+use serde::{Deserialize, Serialize};
+
 use super::{ACCESS_BITS, NewEntry, OWNER_BITS, Permissions, STICKY};
 
 /// The umask of a client that states none.
@@ -76,5 +78,29 @@ impl From<u32> for NewMode {
     /// Does what [`Self::chosen`] does.
     fn from(mode: u32) -> Self {
         Self::chosen(mode)
+    }
+}
+
+/// The mode in a command that creates an entry **[format]**. [`Self::resolve`] says what it means.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "u32", into = "u32")]
+pub enum AskedMode {
+    /// A mode that the user has chosen. However, 644 for a file and 755 for a directory mean that none was chosen.
+    Plain(u32),
+    /// A mode together with what the umask has removed from it.
+    Full(NewMode),
+}
+
+impl AskedMode {
+    /// Returns the mode for a command that creates an entry of this `kind`. `None` means that no mode was chosen.
+    #[must_use]
+    pub fn new(asked: Option<NewMode>, kind: NewEntry) -> Self {
+        let unchosen = NewMode::create(kind, USUAL_UMASK).mode;
+        match asked {
+            None => Self::Plain(unchosen),
+            // A plain mode keeps all its bits, so the masters refuse an invalid one.
+            Some(asked) if asked == NewMode::chosen(asked.mode) && asked.mode != unchosen => Self::Plain(asked.mode),
+            Some(asked) => Self::Full(asked),
+        }
     }
 }

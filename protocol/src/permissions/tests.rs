@@ -14,12 +14,13 @@ fn the_stored_forms_are_frozen() {
     assert_eq!(Vec::from_iter(acl(SAMPLE).names(Class::Group)), ["domain users"]);
     let asked = NewMode::masked(0o2666, 0o027);
     assert_eq!(
-        (asked.encode(), NewMode::chosen(0o644).encode()),
-        (0x4016_05a0, 0x6000_01a4)
+        [asked, NewMode::chosen(0o644)].map(AskedMode::Full).map(u32::from),
+        [0x4016_05a0, 0x6000_01a4]
     );
     assert!(NewMode::is_chosen_at_level_5(0x5016_05a0));
-    assert_eq!(NewMode::decode(0x5016_05a0, NewEntry::File), asked);
-    assert_eq!(NewMode::decode(asked.encode(), NewEntry::File), asked);
+    for number in [0x5016_05a0, 0x4016_05a0] {
+        assert_eq!(AskedMode::from(number).resolve(NewEntry::File, USUAL_UMASK), asked);
+    }
 }
 
 #[test]

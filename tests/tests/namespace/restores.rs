@@ -110,7 +110,7 @@ async fn churn(client: &Client, top: &FsPath, seed: u64, count: u64) {
                     path,
                     EditAction::CreateSpecial {
                         kind: SpecialFile::Fifo,
-                        mode: 0o640,
+                        mode: 0o640.into(),
                     },
                     options,
                 )

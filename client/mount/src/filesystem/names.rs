@@ -5,7 +5,7 @@ use std::time::Instant;
 use gabion_client::{AttributeChange, CreateOptions, Metadata};
 use gabion_protocol::messages::master::{EditAction, Mutated, UploadOptions};
 
-use gabion_protocol::permissions::SETGID;
+use gabion_protocol::permissions::{AskedMode, NewEntry, SETGID, USUAL_UMASK};
 
 use super::tables::Filesystem;
 use crate::context::Change;
@@ -14,8 +14,8 @@ use crate::posix::attributes::{Stat, Update};
 use crate::posix::errors::{Errno, Result, by_name};
 use crate::posix::nodes::{Node, Place};
 
-/// Returns the action that creates an empty file. `mode` is the number for the command.
-pub(crate) fn new_file(mode: u32) -> EditAction {
+/// Returns the action that creates an empty file.
+pub(crate) fn new_file(mode: AskedMode) -> EditAction {
     let options = UploadOptions {
         mode,
         ..CreateOptions::default().into()
@@ -71,25 +71,22 @@ impl Filesystem {
     }
 
     /// Returns the change by which `action` creates something in `directory` for the user and group `owner`.
-    pub(super) async fn creation(&self, directory: Node, mut action: EditAction, owner: (u32, u32)) -> Result<Change> {
+    pub(super) async fn creation(&self, directory: Node, action: EditAction, owner: (u32, u32)) -> Result<Change> {
         let (owners, mut update) = (&self.context.owners, Update::default());
         let mode = match &action {
             EditAction::CreateFile { options, .. } => options.mode,
             EditAction::Mkdir { mode, .. }
             | EditAction::CreateSpecial { mode, .. }
             | EditAction::CreateUnnamed { mode } => *mode,
-            _ => 0,
+            _ => AskedMode::Plain(0),
         };
         // The kernel has allowed a setgid file for the group that it has seen. The masters must not choose another one.
-        if mode & SETGID == 0 {
+        if mode.resolve(NewEntry::File, USUAL_UMASK).mode & SETGID == 0 {
             update.changes.push(owners.for_new(owner, None).await);
             update.changes.push(AttributeChange::InheritGroup);
         } else {
             let above = self.stat(directory).await?.metadata;
             update.changes.push(owners.for_new(owner, Some(&above)).await);
-            if let EditAction::Mkdir { mode, .. } = &mut action {
-                *mode |= above.entry.mode & SETGID;
-            }
         }
         Ok(Change::new(action).with(update))
     }
@@ -117,7 +114,13 @@ impl Filesystem {
     }
 
     /// Creates a file without a name, as `O_TMPFILE` does. The caller must open it and keep it.
-    pub(crate) async fn make_unnamed(&self, directory: Node, mode: u32, owner: (u32, u32), user: u32) -> Result<Stat> {
+    pub(crate) async fn make_unnamed(
+        &self,
+        directory: Node,
+        mode: AskedMode,
+        owner: (u32, u32),
+        user: u32,
+    ) -> Result<Stat> {
         let author = self.context.locks.admit(user).await?;
         let place = self.context.nodes.place(directory)?.writable()?;
         let action = EditAction::CreateUnnamed { mode };

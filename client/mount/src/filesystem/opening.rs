@@ -11,7 +11,7 @@
 use std::time::Instant;
 
 use gabion_client::{Metadata, Right};
-use gabion_protocol::permissions::{READ, STICKY};
+use gabion_protocol::permissions::{AskedMode, READ, STICKY};
 use nix::fcntl::OFlag;
 
 use super::names::new_file;
@@ -28,7 +28,7 @@ use crate::posix::nodes::Node;
 pub(crate) struct Creation<'a> {
     pub(crate) directory: Node,
     pub(crate) name: &'a str,
-    pub(crate) mode: u32,
+    pub(crate) mode: AskedMode,
     pub(crate) flags: OFlag,
     pub(crate) caller: Caller,
     /// The caller's user and group.

@@ -25,7 +25,7 @@ impl Filesystem {
         caller: Caller,
     ) -> Result<()> {
         let whiteout = match whiteout {
-            Some(owner) => Some(self.creation(from.0, new_file(0), owner).await?.update),
+            Some(owner) => Some(self.creation(from.0, new_file(0.into()), owner).await?.update),
             None => None,
         };
         let author = self.context.locks.admit(caller.user).await?;

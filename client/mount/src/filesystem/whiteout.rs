@@ -28,7 +28,7 @@ impl Rename {
         let whiteout = Edit {
             base: *from_base,
             path: from.clone(),
-            action: EditAction::CreateSpecial { kind, mode: 0 },
+            action: EditAction::CreateSpecial { kind, mode: 0.into() },
             options: ChangeOptions {
                 attributes,
                 ..ChangeOptions::default()

@@ -15,7 +15,7 @@ use gabion_protocol::messages::master::{
     ChangedRange, Edit, EditAction, FileTime, Mutated, Mutation, MutationTimes, PosixStat, QueuedMutation, RangeChanges,
 };
 
-use gabion_protocol::permissions::{ACCESS_ACL, DEFAULT_ACL, NewEntry, NewMode, Permissions, SETGID};
+use gabion_protocol::permissions::{ACCESS_ACL, DEFAULT_ACL, NewEntry, Permissions, SETGID, USUAL_UMASK};
 
 use super::tree::{Directory, Inode, Slot, Tree, entries_of};
 
@@ -357,7 +357,7 @@ impl Tree {
         let (root, defaults) = (parent.root, self.roots[&parent.root].defaults);
         let (kind, mode, special) = match action {
             EditAction::Mkdir { mode, .. } => (EntryKind::Directory, *mode, None),
-            EditAction::Symlink { target } => (EntryKind::Link { target: target.clone() }, 0o777, None),
+            EditAction::Symlink { target } => (EntryKind::Link { target: target.clone() }, 0o777.into(), None),
             EditAction::CreateFile { options, .. } => (EntryKind::File, options.mode, None),
             EditAction::CreateSpecial { kind, mode } => (EntryKind::File, *mode, Some(*kind)),
             other => unreachable!("{other:?} creates no inode"),
@@ -372,7 +372,7 @@ impl Tree {
             replicas: if is_file { defaults.replicas } else { 0 },
             chunk_bytes: if is_file { defaults.chunk_bytes } else { 0 },
             children: 0,
-            mode,
+            mode: 0,
             modified_ms: now.ms(),
             degraded: false,
         };
@@ -401,7 +401,7 @@ impl Tree {
             EntryKind::Directory => NewEntry::Directory,
             EntryKind::Link { .. } => NewEntry::Symlink,
         };
-        let (above, asked) = (&self.inodes[&base].metadata, NewMode::decode(mode, kind));
+        let (above, asked) = (&self.inodes[&base].metadata, mode.resolve(kind, USUAL_UMASK));
         metadata.entry.mode = asked.mode;
         if above.attribute(DEFAULT_ACL).is_some() {
             Permissions::of(above).for_new(kind, asked).apply_to(&mut metadata);

@@ -14,7 +14,7 @@ use gabion_client::{
     AttributeChange, AttributeFilter, ChangeOptions, CreateOptions, Error, ErrorCode, FsPath, Ino, Metadata,
     Precondition,
 };
-use gabion_protocol::permissions::{NewEntry, NewMode, USUAL_UMASK};
+use gabion_protocol::permissions::{AskedMode, NewEntry, NewMode, USUAL_UMASK};
 use gabion_protocol::process::wall_ms;
 use hyper::HeaderMap;
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
@@ -131,7 +131,9 @@ impl<'a> Destination<'a> {
     ) -> S3Result<Metadata> {
         let bucket = &self.object.bucket;
         let mode = mode.unwrap_or_else(|| NewMode::create(NewEntry::File, USUAL_UMASK));
-        changes.push(AttributeChange::Inherit { mode: mode.encode() });
+        changes.push(AttributeChange::Inherit {
+            mode: AskedMode::Full(mode),
+        });
         let (names, change) = (bucket.names(), self.change(changes));
         let rename = || async {
             match names

@@ -17,7 +17,7 @@ use gabion_client::{
     Ino, Metadata, Precondition, SourceRange,
 };
 use gabion_protocol::messages::master::EditAction;
-use gabion_protocol::permissions::{NewEntry, NewMode};
+use gabion_protocol::permissions::{AskedMode, NewEntry, NewMode, USUAL_UMASK};
 use gabion_protocol::process::wall_ms;
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 
@@ -158,7 +158,7 @@ impl<'a> Upload<'a> {
         let mode = Vec::from_iter(
             source
                 .mode()
-                .map(|mode| attributes::set(SOURCE_MODE, mode.encode().to_string())),
+                .map(|mode| attributes::set(SOURCE_MODE, u32::from(AskedMode::Full(mode)).to_string())),
         );
         if self.replicas() == Some(source.found.entry.replicas) {
             let (offset, length) = (range.start, range.end - range.start);
@@ -325,7 +325,7 @@ impl<'a> Upload<'a> {
 /// Returns the most that an object may allow if it contains `part`. A part that was uploaded has the usual mode.
 fn mode_of_part(part: &Metadata) -> NewMode {
     let copied = attributes::text(part, SOURCE_MODE).and_then(|text| text.parse().ok());
-    NewMode::decode(copied.unwrap_or(part.entry.mode & 0o777), NewEntry::File)
+    AskedMode::from(copied.unwrap_or(part.entry.mode & 0o777)).resolve(NewEntry::File, USUAL_UMASK)
 }
 
 /// Whether `upload` was begun in the bucket whose directory is `bucket`. Earlier releases and the `object_store` adapter do not store

@@ -7,6 +7,7 @@ use gabion_protocol::messages::master::{
     AttributeFilter, AttributeUpdate, ChangeOptions, Edit, EditAction, Entry, Metadata, MetadataPage, MetadataQuery,
     MetadataRead, Op, Precondition, Query, QuotaReport, Response, VersionAction,
 };
+use gabion_protocol::permissions::{AskedMode, NewEntry};
 use gabion_protocol::{ErrorCode, FsPath, Ino, WireError, previous};
 
 use crate::base::error::{Context as _, unpack};
@@ -173,7 +174,7 @@ impl At {
         directory: DirOptions,
         options: ChangeOptions,
     ) -> Result<Metadata, Error> {
-        let (parents, mode) = (directory.parents, directory.mode_number());
+        let (parents, mode) = (directory.parents, AskedMode::new(directory.mode, NewEntry::Directory));
         self.change(
             "create the directory",
             path,

@@ -9,7 +9,7 @@ use gabion_protocol::messages::master::{
     AttributeFilter, ChangeOptions, EditAction, Entry, FileVersion, Metadata, MetadataRead, Op, PlacementRequest,
     Response, SizeHint, UploadOptions,
 };
-use gabion_protocol::permissions::{NewEntry, NewMode, Permissions};
+use gabion_protocol::permissions::{AskedMode, NewEntry, NewMode, Permissions};
 use gabion_protocol::{ErrorCode, FsPath, Ino, WireError};
 
 use crate::base::error::{Context as _, unexpected_from_master};
@@ -171,7 +171,7 @@ impl Client {
     ) -> Result<Response, WireError> {
         let first = originals.first().ok_or_else(unexpected_from_master)?;
         let length = originals.iter().map(|entry| entry.length).fold(0, u64::saturating_add);
-        let (masters, mut mode) = (&self.state.masters, first.mode);
+        let (masters, mut mode) = (&self.state.masters, AskedMode::from(first.mode));
         let session = masters.session().await?;
         if !is_verbatim() {
             let parts: Vec<NewMode> = stream::iter(sources.iter().cloned())
@@ -192,7 +192,7 @@ impl Client {
                 masked: all.masked & part.masked,
                 ..all
             });
-            mode = common.ok_or_else(unexpected_from_master)?.encode();
+            mode = AskedMode::Full(common.ok_or_else(unexpected_from_master)?);
         }
         let open = Op::OpenSized {
             path: to.clone(),

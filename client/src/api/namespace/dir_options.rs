@@ -1,6 +1,6 @@
 //! Options for creating directories.
 
-use gabion_protocol::permissions::{NewEntry, NewMode};
+use gabion_protocol::permissions::NewMode;
 
 use crate::base::options::setters;
 
@@ -12,15 +12,6 @@ pub struct DirOptions {
     pub parents: bool,
     /// Permission bits of the directory itself. `None` leaves them to [`Config::umask`](crate::Config::umask) or to a default ACL.
     pub mode: Option<NewMode>,
-}
-
-impl DirOptions {
-    /// Returns the mode as a command carries it.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn mode_number(self) -> u32 {
-        NewMode::number(self.mode, NewEntry::Directory)
-    }
 }
 
 setters!(DirOptions {

@@ -51,7 +51,7 @@ impl LooseChunk {
             chunk_bytes: Some(file.chunk_bytes),
             replace: true,
             parents: false,
-            mode: 0,
+            mode: 0.into(),
             modified_ms: None,
         };
         let opened = Upload::open(client, scratch, options, SizeHint::Overwritten).await?;

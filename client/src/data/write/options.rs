@@ -1,7 +1,7 @@
 //! What a program can choose for a new file.
 
 use gabion_protocol::messages::master::UploadOptions;
-use gabion_protocol::permissions::{NewEntry, NewMode};
+use gabion_protocol::permissions::{AskedMode, NewEntry, NewMode};
 
 use crate::base::options::setters;
 
@@ -51,7 +51,7 @@ impl From<CreateOptions> for UploadOptions {
             chunk_bytes: options.chunk_bytes,
             replace: options.replace,
             parents: options.parents,
-            mode: NewMode::number(options.mode, NewEntry::File),
+            mode: AskedMode::new(options.mode, NewEntry::File),
             modified_ms: options.modified_ms,
         }
     }

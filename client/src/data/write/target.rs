@@ -151,7 +151,7 @@ impl Target {
             chunk_bytes: Some(self.chunk_bytes),
             replace: true,
             parents: false,
-            mode: 0,
+            mode: 0.into(),
             modified_ms: None,
         };
         let upload = Upload::open(&self.client, path, options, room).await?;

@@ -349,7 +349,7 @@ impl Restore {
                 }
                 EditAction::Mkdir {
                     parents: false,
-                    mode: wanted.entry.mode,
+                    mode: wanted.entry.mode.into(),
                 }
             }
         };

@@ -38,7 +38,7 @@ pub(super) async fn create_remote(client: &Client, path: &FsPath, step: &Step) -
         }
         (None, Some(kind)) => EditAction::CreateSpecial {
             kind,
-            mode: PRIVATE_FILE,
+            mode: PRIVATE_FILE.into(),
         },
         (None, None) => return Err(Error::defect(ORDINARY)),
     };

@@ -451,7 +451,7 @@ pub(super) fn open(text: &str) -> Op {
             chunk_bytes: None,
             replace: false,
             parents: false,
-            mode: 0o644,
+            mode: 0o644.into(),
             modified_ms: None,
         },
         placements: PlacementRequest {

@@ -245,7 +245,7 @@ fn act(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, target: &Target, wall_m
             if *parents && edit.options.no_symlinks {
                 symlinks::refuse_any(tx.rows(), path, FinalSymlink::Follow)?;
             }
-            names::mkdir(tx, path, *parents, *mode, wall_ms)
+            names::mkdir(tx, path, *parents, u32::from(*mode), wall_ms)
         }
         EditAction::Symlink { target } => link_changes::make(tx, path?, target, (false, false), None, wall_ms),
         EditAction::Link {
@@ -346,8 +346,8 @@ fn act(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, target: &Target, wall_m
             Ok(Outcome::Done)
         }
         EditAction::HardLink { file } => hard_links::create(tx, *file, path?, wall_ms),
-        EditAction::CreateSpecial { kind, mode } => new_files::special(tx, path?, *kind, *mode, wall_ms),
-        EditAction::CreateUnnamed { mode } => new_files::unnamed(tx, path?, *mode, wall_ms),
+        EditAction::CreateSpecial { kind, mode } => new_files::special(tx, path?, *kind, u32::from(*mode), wall_ms),
+        EditAction::CreateUnnamed { mode } => new_files::unnamed(tx, path?, u32::from(*mode), wall_ms),
         EditAction::Exchange { other_base, other } => {
             let other = names::absolute(tx.rows(), *other_base, other)?;
             if edit.options.no_symlinks {
@@ -386,7 +386,7 @@ fn rename(
     changes: &[AttributeChange],
 ) -> Result<Outcome, ApplyError> {
     let mode = changes.iter().find_map(|change| match change {
-        AttributeChange::Inherit { mode } => Some(*mode),
+        AttributeChange::Inherit { mode } => Some(u32::from(*mode)),
         _ => None,
     });
     let (Some(mode), Some((above, _))) = (mode, to.parent_and_name()) else {

@@ -42,7 +42,7 @@ pub(crate) fn open(
             granted.push(chunk);
         }
     }
-    uploads::insert_upload(tx, ino, options.mode, stock, granted)
+    uploads::insert_upload(tx, ino, options.mode.into(), stock, granted)
 }
 
 /// Creates a file from one chunk of a pool. With its last chunk the pool is deleted.

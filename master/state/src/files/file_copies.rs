@@ -113,7 +113,7 @@ pub(crate) fn copy(tx: &mut Tx<'_>, copy: &CopyFiles, wall_ms: i64) -> Result<Ou
         chunk_bytes: Some(first.content.chunk_bytes),
         replace: copy.replace,
         parents: copy.parents,
-        mode,
+        mode: mode.into(),
         modified_ms: copy.keep_time.then_some(first.inode.modified_ms),
     };
     let mut content = uploads::empty(tx.world.cluster.settings, &options)?;
@@ -172,7 +172,7 @@ pub(crate) fn copy_range(
         chunk_bytes: Some(source.content.chunk_bytes),
         replace: true,
         parents: false,
-        mode: permissions::mode_for_part(tx, source.ino, &source.inode, source.at)?,
+        mode: permissions::mode_for_part(tx, source.ino, &source.inode, source.at)?.into(),
         modified_ms: None,
     };
     let mut content = uploads::empty(tx.world.cluster.settings, &options)?;

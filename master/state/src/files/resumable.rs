@@ -62,7 +62,7 @@ pub(crate) fn open(
     upload_targets::record(tx, ino, path, options)?;
     quotas::open(tx, ino, &upload, room, 0)?;
     tx.put(&row(ino, &upload), &terms);
-    uploads::insert_upload(tx, ino, options.mode, upload, Vec::new())?;
+    uploads::insert_upload(tx, ino, options.mode.into(), upload, Vec::new())?;
     Ok(answer(ino, UploadGeneration(1), &content))
 }
 
@@ -90,7 +90,7 @@ fn take_over(
     upload.replace = options.replace;
     upload.parents = options.parents;
     upload.modified_ms = options.modified_ms;
-    inode.mode = options.mode;
+    inode.mode = options.mode.into();
     let (generation, content) = (upload.generation, upload.content);
     quotas::open(tx, ino, &upload, room, 0)?;
     uploads::save(tx, Owner::new(session, ino, generation), inode, upload)?;

@@ -116,7 +116,7 @@ fn begin(
     // A quota counts a file with hard links once, but only a source that has a quota knows how much that saves.
     length = length.saturating_sub(link_credits::of(tx.rows(), original.ino)?);
     quotas::open(tx, copy, &upload, SizeHint::Whole { length }, entries)?;
-    uploads::insert_upload(tx, copy, options.mode, upload, Vec::new())?;
+    uploads::insert_upload(tx, copy, options.mode.into(), upload, Vec::new())?;
     let mut row = TreeCopy {
         root: Ino::ROOT,
         pin,

@@ -10,6 +10,7 @@ use gabion_protocol::ids::{ChunkId, Ino, ServerId, SessionId, UploadGeneration};
 use gabion_protocol::limits;
 use gabion_protocol::messages::master::{Seal, SizeHint, UploadOptions};
 use gabion_protocol::path::FsPath;
+use gabion_protocol::permissions::AskedMode;
 
 use super::upload_targets;
 use crate::access::paths::{self, Need};
@@ -107,7 +108,7 @@ pub(crate) const NO_OPTIONS: UploadOptions = UploadOptions {
     chunk_bytes: None,
     replace: false,
     parents: false,
-    mode: 0,
+    mode: AskedMode::Plain(0),
     modified_ms: None,
 };
 
@@ -152,7 +153,7 @@ pub(crate) fn open(
     let chunks = open_chunks(tx, ino, &mut upload, placements)?;
     upload_targets::record(tx, ino, path, options)?;
     quotas::open(tx, ino, &upload, room, 0)?;
-    insert_upload(tx, ino, options.mode, upload, chunks)
+    insert_upload(tx, ino, options.mode.into(), upload, chunks)
 }
 
 /// Returns a new upload, which is not stored yet.

@@ -5,8 +5,8 @@
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::{AttributeChange, without_privileges};
 use gabion_protocol::permissions::{
-    ACCESS_ACL, ACL_BYTES_MAX, Acl, AclError, DEFAULT_ACL, Destination, Intent, NewEntry, NewMode, Permissions, SETGID,
-    WINDOWS_ACL, decide,
+    ACCESS_ACL, ACL_BYTES_MAX, Acl, AclError, AskedMode, DEFAULT_ACL, Destination, Intent, NewEntry, NewMode,
+    Permissions, SETGID, USUAL_UMASK, WINDOWS_ACL, decide,
 };
 
 use crate::history;
@@ -51,7 +51,7 @@ fn store(tx: &mut Tx<'_>, (ino, inode): (Ino, &mut Inode), old: &Attributes, per
 /// Returns the mode that the `number` in a command stands for where nothing is inherited.
 pub(crate) fn plain_mode(tx: &Tx<'_>, number: u32) -> u32 {
     match tx.predates(Added::Permissions) {
-        false => NewMode::decode(number, NewEntry::File).mode,
+        false => AskedMode::from(number).resolve(NewEntry::File, USUAL_UMASK).mode,
         true => number,
     }
 }
@@ -65,7 +65,7 @@ pub(crate) fn mode_for_copy(tx: &Tx<'_>, ino: Ino, inode: &Inode, at: Option<Rev
     let source = read(inode, &attributes);
     Ok(match tx.is_upgraded() {
         false => NewMode::copy_at_level_5(&source),
-        true => NewMode::copy(&source, NewEntry::File, tx.command.umask()).encode(),
+        true => AskedMode::Full(NewMode::copy(&source, NewEntry::File, tx.command.umask())).into(),
     })
 }
 
@@ -108,7 +108,7 @@ impl Origin {
             Body::Directory => NewEntry::Directory,
             Body::Link { .. } => NewEntry::Symlink,
         };
-        let mut asked = NewMode::decode_with(inode.mode, kind, tx.command.umask());
+        let mut asked = AskedMode::from(inode.mode).resolve(kind, tx.command.umask());
         let Some(mut replaced) = self.replaced.filter(|_| kind == NewEntry::File) else {
             let directory = of(tx, self.directory, &tx.require(&InodeKey(self.directory))?)?;
             return Ok(decide(Intent::New(asked, Destination::In(&directory)), kind));

@@ -99,7 +99,7 @@ pub(crate) fn publish_file(
 pub(crate) fn new_file(tx: &Tx<'_>, options: &UploadOptions, content: Content, wall_ms: i64) -> Inode {
     Inode::new(
         Body::File(content),
-        options.mode,
+        options.mode.into(),
         options.modified_ms.unwrap_or(wall_ms),
         tx.moment(),
     )

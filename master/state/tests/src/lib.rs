@@ -360,7 +360,7 @@ pub fn options() -> UploadOptions {
         chunk_bytes: None,
         replace: true,
         parents: true,
-        mode: 0o644,
+        mode: 0o644.into(),
         modified_ms: None,
     }
 }

@@ -199,7 +199,10 @@ fn queue(machine: &Machine, holder: HolderId, mut next: u64, wishes: &[(u8, &str
         let (parents, mode) = (false, 0o755);
         let action = match kind {
             0 => create_file(),
-            1 => EditAction::Mkdir { parents, mode },
+            1 => EditAction::Mkdir {
+                parents,
+                mode: mode.into(),
+            },
             2 => EditAction::Remove,
             3 => EditAction::Update,
             _ => EditAction::Rename {

@@ -98,7 +98,7 @@ impl Writer {
             chunk_bytes: Some(self.chunk_bytes),
             replace: true,
             parents: true,
-            mode: 0o644,
+            mode: 0o644.into(),
             modified_ms: None,
         };
         let open = Op::OpenSized {

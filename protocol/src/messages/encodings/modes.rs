@@ -1,7 +1,7 @@
-//! Encodes a [`NewMode`] as the one number that a command has for it. Its lowest twelve bits are always a mode that is safe to use
-//! on its own.
+//! Encodes an [`AskedMode`] as the one number that a command or an unfinished upload has for it. Its lowest twelve bits are always a
+//! mode that is safe to use on its own.
 
-use crate::permissions::{ACCESS_BITS, NewEntry, NewMode, Permissions, USUAL_UMASK};
+use crate::permissions::{ACCESS_BITS, AskedMode, NewEntry, NewMode, Permissions, USUAL_UMASK};
 
 const MODE_BITS: u32 = 0o7777;
 const MASKED_SHIFT: u32 = 16;
@@ -11,48 +11,52 @@ const CHOSEN: u32 = 1 << 29;
 /// At feature level 5, this bit makes a mode count as chosen unless the replaced file has an ACL. Later levels ignore it.
 const CHOSEN_UNLESS_ACL: u32 = 1 << 28;
 
-impl NewMode {
-    /// Returns the number for a command that creates an entry of this `kind`. `None` means that no mode was chosen.
-    #[must_use]
-    pub fn number(asked: Option<Self>, kind: NewEntry) -> u32 {
-        let unchosen = Self::create(kind, USUAL_UMASK).mode;
+impl From<AskedMode> for u32 {
+    fn from(asked: AskedMode) -> Self {
         match asked {
-            None => unchosen,
-            // A plain number keeps all its bits, so the masters refuse an invalid mode.
-            Some(asked) if asked == Self::chosen(asked.mode) && asked.mode != unchosen => asked.mode,
-            Some(asked) => asked.encode(),
+            AskedMode::Plain(number) => number,
+            AskedMode::Full(NewMode {
+                mode,
+                masked,
+                is_chosen,
+            }) => ENCODED | if is_chosen { CHOSEN } else { 0 } | masked << MASKED_SHIFT | mode & MODE_BITS,
         }
     }
+}
 
-    /// Reads the `number` in the command of a client that has the [`USUAL_UMASK`].
+impl From<u32> for AskedMode {
+    /// A number stays plain unless the fields describe it exactly, because all masters must store the same number.
+    fn from(number: u32) -> Self {
+        let full = Self::Full(fields(number));
+        if u32::from(full) == number {
+            full
+        } else {
+            Self::Plain(number)
+        }
+    }
+}
+
+fn fields(number: u32) -> NewMode {
+    NewMode {
+        mode: number & MODE_BITS,
+        masked: number >> MASKED_SHIFT & ACCESS_BITS,
+        is_chosen: number & (CHOSEN | CHOSEN_UNLESS_ACL) == CHOSEN,
+    }
+}
+
+impl AskedMode {
+    /// Returns what this asks for an entry of this `kind`, if the sender has this `umask`.
     #[must_use]
-    pub fn decode(number: u32, kind: NewEntry) -> Self {
-        Self::decode_with(number, kind, USUAL_UMASK)
-    }
-
-    /// Reads the `number` in a command. The plain modes 644 for a file and 755 for a directory stand for [`Self::create`], and all
-    /// other plain modes for [`Self::chosen`].
-    #[must_use]
-    pub fn decode_with(number: u32, kind: NewEntry, umask: u32) -> Self {
-        if number == Self::create(kind, USUAL_UMASK).mode {
-            return Self::create(kind, umask);
-        }
-        if number & ENCODED == 0 {
-            return Self::chosen(number);
-        }
-        Self {
-            mode: number & MODE_BITS,
-            masked: number >> MASKED_SHIFT & ACCESS_BITS,
-            is_chosen: number & (CHOSEN | CHOSEN_UNLESS_ACL) == CHOSEN,
+    pub fn resolve(self, kind: NewEntry, umask: u32) -> NewMode {
+        match u32::from(self) {
+            number if number == NewMode::create(kind, USUAL_UMASK).mode => NewMode::create(kind, umask),
+            number if number & ENCODED == 0 => NewMode::chosen(number),
+            number => fields(number),
         }
     }
+}
 
-    /// Returns the number for a command.
-    #[must_use]
-    pub fn encode(self) -> u32 {
-        ENCODED | if self.is_chosen { CHOSEN } else { 0 } | self.masked << MASKED_SHIFT | self.mode & MODE_BITS
-    }
-
+impl NewMode {
     /// Returns the number that a copy of `source` asks for in a log entry of feature level 5.
     #[must_use]
     pub fn copy_at_level_5(source: &Permissions) -> u32 {
@@ -77,14 +81,23 @@ mod tests {
     #[test]
     fn only_a_missing_mode_counts_as_not_chosen() {
         for (kind, usual) in [(NewEntry::File, 0o644), (NewEntry::Directory, 0o755)] {
-            let received = |asked| NewMode::decode_with(NewMode::number(asked, kind), kind, 0o002);
-            assert_eq!(NewMode::number(None, kind), usual);
+            let number = |asked| u32::from(AskedMode::new(asked, kind));
+            let received = |asked| AskedMode::from(number(asked)).resolve(kind, 0o002);
+            assert_eq!(number(None), usual);
             assert_eq!(received(None), NewMode::create(kind, 0o002));
             for asked in [0o644, 0o755, 0o600, 0o100_644].map(NewMode::chosen) {
                 assert_eq!(received(Some(asked)), asked);
             }
-            assert_eq!(NewMode::number(Some(usual.into()), kind), 0x6000_0000 | usual);
-            assert_eq!(NewMode::number(Some(NewMode::masked(0o666, 0o026)), kind), 0x4016_01a0);
+            assert_eq!(number(Some(usual.into())), 0x6000_0000 | usual);
+            assert_eq!(number(Some(NewMode::masked(0o666, 0o026))), 0x4016_01a0);
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn every_number_survives(number: u32, is_tidy: bool) {
+            let number = if is_tidy { number & 0x71ff_0fff } else { number };
+            assert_eq!(u32::from(AskedMode::from(number)), number);
         }
     }
 }

@@ -14,6 +14,7 @@ use gabion_client::{EntryKind, on_behalf_of};
 use gabion_protocol::limits::SMALL_CHUNK_BYTES;
 use gabion_protocol::locks::{LockClass, LockRange, LockScope, LockTarget};
 use gabion_protocol::messages::master::{DeviceNumber, EditAction, SpecialFile};
+use gabion_protocol::permissions::AskedMode;
 use nix::fcntl::OFlag;
 use nix::sys::stat::makedev;
 use tokio_util::sync::CancellationToken;
@@ -150,7 +151,7 @@ impl Requests {
     }
 
     /// Returns the number by which a command asks for the `mode` of a new entry.
-    pub(super) fn new_mode(&self, mode: fuser::Mode, umask: fuser::Mode) -> u32 {
+    pub(super) fn new_mode(&self, mode: fuser::Mode, umask: fuser::Mode) -> AskedMode {
         self.fs.context.new_mode(mode.bits().into(), umask.bits().into())
     }
 

@@ -21,6 +21,7 @@ use gabion_client::{
 use gabion_protocol::access::S3_SECRET_ATTRIBUTE;
 use gabion_protocol::access::s3::KEYS_DIRECTORY;
 use gabion_protocol::messages::master::EditAction;
+use gabion_protocol::permissions::{AskedMode, NewEntry};
 
 use super::AccessKey;
 use crate::access::records::{self, Stamps};
@@ -69,7 +70,7 @@ impl KeyStore {
             return Ok(());
         }
         // The directory and its first key appear together, so only one of several gateways creates a key.
-        let (parents, mode) = (false, DirOptions::default().mode_number());
+        let (parents, mode) = (false, AskedMode::new(None, NewEntry::Directory));
         let create = EditAction::CreateFile {
             options: CreateOptions::default().mode(MODE).into(),
             chunk: None,

@@ -72,7 +72,7 @@ fn create(tx: &mut Tx<'_>, step: &SalvageStep, wall_ms: i64) -> Result<Ino, Appl
     let options = UploadOptions {
         replicas: Some(step.replicas),
         parents: true,
-        mode: MODE,
+        mode: MODE.into(),
         ..uploads::NO_OPTIONS
     };
     let content = uploads::empty(tx.world.cluster.settings, &options)?;

@@ -200,7 +200,16 @@ fn released_clients_find_the_exceptions_that_they_need() {
         };
         ann.run_all(
             &mut machine,
-            [plain, at_root(at, EditAction::Mkdir { parents: true, mode: 0 })],
+            [
+                plain,
+                at_root(
+                    at,
+                    EditAction::Mkdir {
+                        parents: true,
+                        mode: 0.into(),
+                    },
+                ),
+            ],
         );
     }
     assert!(machine.changed_since(&before).is_empty());

@@ -141,7 +141,7 @@ pub(super) fn aimed_at(machine: &Machine, target: &Target, edit_options: &Change
     let (from_base, from) = target.file_from.clone();
     let edits = samples! { EditAction:
         Write: Update,
-        Write: Mkdir { parents: true, mode: 0o755 },
+        Write: Mkdir { parents: true, mode: 0o755.into() },
         Write: Symlink { target: text() },
         Write: CreateFile { options: options(), chunk: chunk() },
         Write: Commit { upload, generation, seals: seals(upload), length: 10, crc: 7 },
@@ -154,8 +154,8 @@ pub(super) fn aimed_at(machine: &Machine, target: &Target, edit_options: &Change
         Write: Release,
         Write: CopyRange(range(own_file())),
         Write: HardLink { file: own_ino },
-        Write: CreateSpecial { kind: SpecialFile::Fifo, mode: 0o644 },
-        Write: CreateUnnamed { mode: 0o644 },
+        Write: CreateSpecial { kind: SpecialFile::Fifo, mode: 0o644.into() },
+        Write: CreateUnnamed { mode: 0o644.into() },
         Write: Exchange { other_base: Ino::ROOT, other: own_file() },
         Write: Share(share((Ino::ROOT, own_file()), own_ino)),
         Write: Allocate(gabion_protocol::messages::master::Allocation::Extend { length: 20 }),

@@ -332,7 +332,7 @@ impl Model {
                 (Ino::ROOT, path(there)),
                 EditAction::Mkdir {
                     parents: true,
-                    mode: 0o755,
+                    mode: 0o755.into(),
                 },
                 options,
             ),

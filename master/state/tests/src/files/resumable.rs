@@ -183,7 +183,7 @@ fn it_is_taken_over_as_it_would_be_begun() {
     };
     let careful = UploadOptions {
         replace: false,
-        mode: 0o600,
+        mode: 0o600.into(),
         modified_ms: Some(77),
         ..options()
     };

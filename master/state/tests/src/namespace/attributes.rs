@@ -300,7 +300,7 @@ fn an_edit_can_require_the_directory_above_it() {
             "/d/e/f",
             EditAction::Mkdir {
                 parents: true,
-                mode: 0o755,
+                mode: 0o755.into(),
             },
             options,
         )

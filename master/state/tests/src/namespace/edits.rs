@@ -185,7 +185,7 @@ fn actions() -> Vec<EditAction> {
         EditAction::Update,
         EditAction::Mkdir {
             parents: true,
-            mode: 0o700,
+            mode: 0o700.into(),
         },
         link_to("other"),
         create(),
@@ -615,7 +615,7 @@ fn a_walk_finds_what_a_stat_of_each_name_does() {
     let mut world = World::new();
     let mkdir = EditAction::Mkdir {
         parents: true,
-        mode: 0o700,
+        mode: 0o700.into(),
     };
     world.edit(ROOT, "/d/d/d", mkdir, plain()).unwrap();
     for at in ["", "/d", "/d/d"] {
@@ -644,7 +644,7 @@ fn a_walk_that_reaches_a_limit_says_that_there_is_more() {
     let mut world = World::new();
     let mkdir = EditAction::Mkdir {
         parents: true,
-        mode: 0o700,
+        mode: 0o700.into(),
     };
     world.edit(ROOT, &"/d".repeat(40), mkdir, plain()).unwrap();
     let walk = |depth, bytes_max| {

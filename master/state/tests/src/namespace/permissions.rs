@@ -39,7 +39,7 @@ impl Cluster {
 
 fn create(at: &str, mode: u32) -> ClientCommand {
     let options = UploadOptions {
-        mode,
+        mode: mode.into(),
         replace: true,
         parents: true,
         ..options()

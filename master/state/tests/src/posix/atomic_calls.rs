@@ -120,7 +120,10 @@ fn a_new_entry_inherits_the_group_only_from_a_setgid_directory() {
         owner: None,
         group: Some(name.to_owned()),
     };
-    let mkdir = |mode| EditAction::Mkdir { parents: false, mode };
+    let mkdir = |mode: u32| EditAction::Mkdir {
+        parents: false,
+        mode: mode.into(),
+    };
     for (above, expected, setgid) in [(0o755, "own", 0), (0o2755, "team", 0o2000)] {
         let mut world = World::at_level(4);
         let mut create = |at, action, changes: &[AttributeChange]| {
@@ -132,7 +135,7 @@ fn a_new_entry_inherits_the_group_only_from_a_setgid_directory() {
         create("/d", mkdir(above), &[group("team")]);
         for (at, action, bit) in [
             ("/d/f", create_file(), 0),
-            ("/d", EditAction::CreateUnnamed { mode: 0o600 }, 0),
+            ("/d", EditAction::CreateUnnamed { mode: 0o600.into() }, 0),
             ("/d/d", mkdir(0o700), setgid),
         ] {
             let made = create(at, action, &[group("own"), AttributeChange::InheritGroup]);

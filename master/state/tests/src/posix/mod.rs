@@ -171,14 +171,14 @@ fn create_file() -> EditAction {
 fn create_directory() -> EditAction {
     EditAction::Mkdir {
         parents: false,
-        mode: 0o755,
+        mode: 0o755.into(),
     }
 }
 
 fn create_fifo() -> EditAction {
     EditAction::CreateSpecial {
         kind: SpecialFile::Fifo,
-        mode: 0o644,
+        mode: 0o644.into(),
     }
 }
 

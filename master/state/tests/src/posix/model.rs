@@ -141,7 +141,7 @@ impl Model {
             7 => mutation(
                 ROOT,
                 &format!("/{}", self.directory()),
-                EditAction::CreateUnnamed { mode: 0o600 },
+                EditAction::CreateUnnamed { mode: 0o600.into() },
             ),
             8..=13 => mutation(ROOT, &free, EditAction::HardLink { file: target }),
             14..=16 => mutation(ROOT, &existing, EditAction::Remove),

@@ -262,7 +262,7 @@ fn a_release_leaves_a_linked_file_to_the_other_client_that_keeps_it() {
 #[test]
 fn an_unnamed_file_can_be_linked_for_as_long_as_it_is_renewed() {
     let mut world = World::new();
-    let [renewed, forgotten] = [(); 2].map(|()| world.make("/", EditAction::CreateUnnamed { mode: 0o600 }));
+    let [renewed, forgotten] = [(); 2].map(|()| world.make("/", EditAction::CreateUnnamed { mode: 0o600.into() }));
     for _ in 0..KEEP_OPEN_MS / 10_000 + 2 {
         world.machine.tick(10_000);
         world.change(renewed, EditAction::KeepOpen).unwrap();

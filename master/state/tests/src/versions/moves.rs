@@ -255,7 +255,7 @@ fn a_move_does_not_merge_a_private_directory_into_an_open_one() {
     assert_eq!(world.move_part(source, "/v/e"), Ok(false));
     let private = EditAction::Mkdir {
         parents: false,
-        mode: 0o700,
+        mode: 0o700.into(),
     };
     world.act("/v/d/z", private).unwrap();
     for file in ["/v/d/z/secret", "/v/e/z/f", "/v/e/z.~1~/f"] {

@@ -312,7 +312,7 @@ fn only_a_directory_that_nobody_has_asked_for_is_implicit() {
     world.reach(6);
     let parents = EditAction::Mkdir {
         parents: true,
-        mode: 0o755,
+        mode: 0o755.into(),
     };
     world.act("/above/asked", parents.clone()).unwrap();
     for at in ["/prefix", "/moved", "/noted", "/windows", "/above/asked"] {

@@ -26,8 +26,15 @@ impl World {
         let mut options = ChangeOptions::default();
         let (owner, group) = (Some(owner.to_owned()), None);
         options.attributes.changes.push(AttributeChange::Owner { owner, group });
-        self.edit(at, EditAction::Mkdir { parents: true, mode }, options)
-            .unwrap();
+        self.edit(
+            at,
+            EditAction::Mkdir {
+                parents: true,
+                mode: mode.into(),
+            },
+            options,
+        )
+        .unwrap();
         self.put(&format!("{at}/f"), at.as_bytes()).unwrap();
         self.wall_ms
     }
@@ -376,7 +383,7 @@ fn only_a_history_grant_reaches_into_a_parent_in_the_trash() {
             "/v/d",
             EditAction::Mkdir {
                 parents: true,
-                mode: 0o700,
+                mode: 0o700.into(),
             },
         )
         .unwrap();

@@ -31,14 +31,14 @@ pub(crate) fn edits() -> Vec<String> {
         chunk_bytes: None,
         replace: true,
         parents: false,
-        mode: 0o644,
+        mode: 0o644.into(),
         modified_ms: None,
     };
     let actions = [
         EditAction::Update,
         EditAction::Mkdir {
             parents: true,
-            mode: 0o700,
+            mode: 0o700.into(),
         },
         EditAction::Symlink { target: "t".to_owned() },
         EditAction::CreateFile {

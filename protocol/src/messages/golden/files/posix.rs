@@ -15,8 +15,8 @@ pub(crate) fn posix() -> Vec<String> {
     let source = FileHandle { base: Ino(7), path: path() };
     let actions = [
         EditAction::HardLink { file: Ino(300) },
-        EditAction::CreateSpecial { kind: SpecialFile::Socket, mode: 0o600 },
-        EditAction::CreateUnnamed { mode: 0o600 },
+        EditAction::CreateSpecial { kind: SpecialFile::Socket, mode: 0o600.into() },
+        EditAction::CreateUnnamed { mode: 0o600.into() },
         EditAction::Exchange { other_base: Ino(7), other: path() },
         EditAction::Share(SharedRange { source, expected: (Ino(9), Some(2)), source_offset: 4, offset: 5, length: 6 }),
     ];
@@ -79,7 +79,7 @@ fn listed(change: master::AttributeChange) -> master::ChangeOrRequirement {
 #[test]
 fn golden_permissions() {
     assert_eq!(
-        lines("", &[listed(master::AttributeChange::Inherit { mode: 0o644 })]),
+        lines("", &[listed(master::AttributeChange::Inherit { mode: 0o644.into() })]),
         [" 0ba403"]
     );
     assert_eq!(

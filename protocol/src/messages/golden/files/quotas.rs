@@ -9,7 +9,7 @@ pub(crate) fn quota_ops() -> Vec<master::Op> {
         chunk_bytes: None,
         replace: false,
         parents: true,
-        mode: 0o644,
+        mode: 0o644.into(),
         modified_ms: None,
     };
     let open = |room| Op::OpenSized {

@@ -10,7 +10,7 @@ fn resume_op() -> master::Op {
             chunk_bytes: None,
             replace: true,
             parents: false,
-            mode: 0o600,
+            mode: 0o600.into(),
             modified_ms: Some(-1),
         },
         owner: (),

@@ -6,6 +6,7 @@ use super::time::FileTime;
 use super::versions::VersionChange;
 use crate::ids::Ino;
 use crate::path::FsPath;
+use crate::permissions::AskedMode;
 
 /// Owner, group and extended attributes of a file or directory.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -65,8 +66,8 @@ pub enum AttributeChange {
     /// In a rename, gives the file the permissions that it would get if it were created at its new path. This applies before all
     /// other changes.
     Inherit {
-        /// The encoded [`crate::permissions::NewMode`].
-        mode: u32,
+        /// The mode that the new file would ask for.
+        mode: AskedMode,
     },
     /// Describes the version or delete marker that the edit creates as a copy of one in another store. It gets no default retention,
     /// and may get one that has ended. This needs a directory whose versioning is enabled, and the `manage` right there.

@@ -13,6 +13,7 @@ use crate::messages::master::{
     UploadOptions,
 };
 use crate::path::FsPath;
+use crate::permissions::AskedMode;
 
 /// A change of one place in the namespace.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,8 +38,8 @@ pub enum EditAction {
     Mkdir {
         /// Whether missing directories above it are created, and a directory that exists already is no error.
         parents: bool,
-        /// Permission bits.
-        mode: u32,
+        /// Its mode.
+        mode: AskedMode,
     },
     /// Creates a symlink where nothing is.
     Symlink {
@@ -103,14 +104,14 @@ pub enum EditAction {
     CreateSpecial {
         /// What to create.
         kind: SpecialFile,
-        /// Permission bits.
-        mode: u32,
+        /// Its mode.
+        mode: AskedMode,
     },
     /// Creates a file without a name, which is kept open as with [`ChangeOptions::keep_open`]. The place is the directory whose
     /// grants apply to it, and the answer describes the new file.
     CreateUnnamed {
-        /// Permission bits.
-        mode: u32,
+        /// Its mode.
+        mode: AskedMode,
     },
     /// Swaps what is at the place with what is at another one. Both must exist.
     Exchange {

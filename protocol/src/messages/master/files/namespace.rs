@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{ChunkId, Generation, Ino, ServerId};
 use crate::messages::master::{Replica, ServerAccess};
 use crate::path::FsPath;
+use crate::permissions::AskedMode;
 
 /// How an upload and the file it becomes are stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,8 +18,8 @@ pub struct UploadOptions {
     pub replace: bool,
     /// Whether missing directories above the file are created.
     pub parents: bool,
-    /// Permission bits of the file.
-    pub mode: u32,
+    /// The mode of the file.
+    pub mode: AskedMode,
     /// Modification time of the file, milliseconds since 1970; the time of the commit if `None`.
     pub modified_ms: Option<i64>,
 }
