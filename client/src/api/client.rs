@@ -9,7 +9,7 @@ use gabion_protocol::ids::{Incarnation, MasterId, ServerId};
 use gabion_protocol::keys::Role;
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::messages::master::{
-    AttributeUpdate, ChangeOptions, Defaults, EditAction, Entry, Extent, Page, Query, Response,
+    AttributeFilter, AttributeUpdate, ChangeOptions, Defaults, EditAction, Entry, Extent, Page, Response,
 };
 use gabion_protocol::net::Dialer;
 use gabion_protocol::{FsPath, Ino, WireError};
@@ -206,9 +206,11 @@ impl Client {
     /// # Errors
     /// [`ErrorCode::NotFound`] if there is nothing at `path`, and any error of reaching the masters ([`Error`]).
     pub async fn stat(&self, path: &FsPath) -> Result<Entry, Error> {
-        let query = Query::Stat { path: path.clone() };
-        let answer = self.state.masters.query(query).await;
-        unpack!(answer, Response::Entry(entry) => entry).context(|| format!("cannot stat {path}"))
+        Ok(self
+            .at(Ino::ROOT)
+            .stat(path, AttributeFilter::entry_only())
+            .await?
+            .entry)
     }
 
     /// Returns a page of the directory `path` in name order: at most `limit` entries, and never more than 1000, whose
@@ -218,13 +220,8 @@ impl Client {
     /// [`ErrorCode::NotFound`] if there is nothing at `path`, [`ErrorCode::NotDirectory`] if it is a file, and any
     /// error of reaching the masters ([`Error`]).
     pub async fn list(&self, path: &FsPath, after: Option<&str>, limit: u32) -> Result<Page, Error> {
-        let query = Query::List {
-            path: path.clone(),
-            after: after.map(str::to_owned),
-            limit,
-        };
-        let answer = self.state.masters.query(query).await;
-        unpack!(answer, Response::Page(page) => page).context(|| format!("cannot list {path}"))
+        let (names, filter) = (self.at(Ino::ROOT), AttributeFilter::entry_only());
+        names.list(path, after, limit, filter).await.map(Page::from)
     }
 
     /// Returns all entries of the directory `path` in name order. Each page of up to 1000 entries is consistent in

@@ -747,7 +747,7 @@ impl State {
             let gone = || WireError::new(ErrorCode::NotFound, format!("file {base} is gone"));
             let current = found.ok_or_else(gone)?.0.clone();
             match &mut query {
-                Query::Stat { path } | Query::Resolve { path } | Query::Locate { path, .. } => {
+                Query::Resolve { path } | Query::Locate { path, .. } => {
                     assert!(path.is_root(), "{path} is below a file");
                     *path = current;
                 }
@@ -763,7 +763,6 @@ impl State {
             found.ok_or_else(|| WireError::new(ErrorCode::NotFound, format!("{path} does not exist")))
         };
         match query {
-            Query::Stat { path } => Ok(Response::Entry(found(&path)?.0.clone())),
             Query::Resolve { path } => {
                 let entry = found(&path)?.0.clone();
                 Ok(Response::Resolved { path, entry })
@@ -812,7 +811,9 @@ impl State {
                 };
                 Ok(Response::LocatedFile { located, handle })
             }
-            // Files are only asked for by their inode.
+            Query::Metadata(MetadataQuery {
+                base: Ino::ROOT, path, ..
+            }) => Ok(described(found(&path)?.0.clone())),
             Query::Metadata(MetadataQuery { base, .. }) => {
                 let file = self.files.values().find(|(entry, _)| entry.ino == base);
                 let gone = || WireError::new(ErrorCode::NotFound, format!("file {base} is gone"));

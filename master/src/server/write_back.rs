@@ -7,7 +7,7 @@ use gabion_protocol::FsPath;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::ids::{Incarnation, Ino, SessionId};
 use gabion_protocol::limits::{HOLDER_SILENCE_MS, LOCK_POLL_MS};
-use gabion_protocol::messages::master::{MetadataRead, Op, Query, WriteBack};
+use gabion_protocol::messages::master::{Computed, MetadataRead, Op, Query, WriteBack};
 use tokio::time::{Instant, timeout_at};
 
 use crate::server::shared::{Master, read_many, read_view};
@@ -57,7 +57,12 @@ impl Master {
         answer: impl Fn(View) -> F,
     ) -> Result<T, WireError> {
         let mut hold = Hold::default();
-        let lists = matches!(query, Query::Metadata(query) if matches!(query.read, MetadataRead::List { .. }));
+        let lists = match query {
+            // A program that reads only entries has no way to continue with the stored ones, so it waits.
+            Query::Metadata(query) if query.filter.wants(Computed::EntryOnly) => false,
+            Query::Metadata(query) => matches!(query.read, MetadataRead::List { .. }),
+            _ => false,
+        };
         loop {
             let mut view = self.view().await?;
             let footprint = view.observe();

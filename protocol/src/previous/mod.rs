@@ -3,6 +3,7 @@
 pub mod commands;
 pub mod overview;
 pub mod polls;
+pub mod queries;
 pub mod removed_directories;
 pub(crate) mod requests;
 pub mod trash;

@@ -23,6 +23,7 @@ use super::packet::{Feed, Packet, Piece, QUEUE_PACKETS, Replay};
 use super::upload::Upload;
 use crate::Error;
 use crate::base::error::{unexpected_from_master, unpack};
+use crate::data::edit::stat_inode;
 use crate::data::state::ClientState;
 
 /// A file that is written to, and how.
@@ -97,10 +98,9 @@ impl Target {
         if error.code() != ErrorCode::InvalidArgument {
             return false;
         }
-        let itself = Query::Stat { path: FsPath::root() };
-        match self.client.masters.query_from(Some(self.file), itself).await {
-            Ok(Response::Entry(entry)) if entry.ino == self.file => {
-                self.replicas.swap(entry.replicas, Ordering::Relaxed) != entry.replicas
+        match self.client.masters.query(stat_inode(self.file)).await {
+            Ok(Response::Metadata(found)) => {
+                self.replicas.swap(found.entry.replicas, Ordering::Relaxed) != found.entry.replicas
             }
             _ => false,
         }
@@ -120,8 +120,7 @@ impl Target {
     /// Returns a path for the uploads of a file that exists without a name, as one that is kept open does. Nothing ever
     /// appears there: such an upload only provides chunks.
     async fn stand_in_path(&self) -> Option<FsPath> {
-        let itself = Query::Stat { path: FsPath::root() };
-        match self.client.masters.query_from(Some(self.file), itself).await {
+        match self.client.masters.query(stat_inode(self.file)).await {
             Err(error) if error.code == ErrorCode::NotFound => None,
             _ => FsPath::parse(&format!("/.unlinked-{}", self.file)).ok(),
         }

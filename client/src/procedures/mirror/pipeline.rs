@@ -19,7 +19,7 @@ use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::mirrors::{
     ContentEnd, Cursor, MirrorAnswer, NewFile, Placement, RoundAction, Span, Step, TreeChange,
 };
-use gabion_protocol::messages::master::{ChangedRange, Query, RangeChanges, Response};
+use gabion_protocol::messages::master::{AttributeFilter, ChangedRange, RangeChanges};
 use gabion_protocol::process::write_time_us;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::task::AbortOnDropHandle;
@@ -31,7 +31,6 @@ use super::paths::{below, in_snapshot, scratch};
 use super::pieces::{self, Piece};
 use super::replicas::Replicas;
 use super::window::{READ_BYTES, Reading, Window};
-use crate::base::error::unpack;
 use crate::data::state::ClientState;
 use crate::data::write::LooseChunk;
 use crate::{Error, FileReader, FsPath};
@@ -230,12 +229,11 @@ impl Starter<'_> {
             // The round was interrupted in this file.
             (false, _, None) => path.clone(),
         };
-        let answer = client
-            .state
-            .masters
-            .query_from(Some(info.end.root), Query::Stat { path })
-            .await;
-        let found = unpack!(answer, Response::Entry(found) => found)?;
+        let found = client
+            .at(info.end.root)
+            .stat(&path, AttributeFilter::entry_only())
+            .await?
+            .entry;
         Ok(NewFile {
             ino: found.ino,
             replicas: found.replicas,

@@ -4,14 +4,13 @@
 //! far as the target has chunkservers for it.
 
 use gabion_protocol::hello::LEVEL_MAX;
+use gabion_protocol::messages::master::AttributeFilter;
 use gabion_protocol::messages::master::mirrors::ContentChange;
-use gabion_protocol::messages::master::{Query, Response};
 
 use super::end::End;
 use super::pages::Changes;
 use super::paths::{below, in_snapshot};
 use crate::Error;
-use crate::base::error::unpack;
 
 pub(super) struct Replicas<'a> {
     changes: Changes<'a>,
@@ -62,9 +61,12 @@ impl<'a> Replicas<'a> {
         let (Some(_), Some(path), Some(located)) = (wanted, former, &first.located) else {
             return Ok(wanted);
         };
-        let masters = &end.client.state.masters;
-        let answer = masters.query_from(Some(end.info.end.root), Query::Stat { path }).await;
-        let before = unpack!(answer, Response::Entry(found) => found).map_err(|error| end.blame(error.into()))?;
+        let names = end.client.at(end.info.end.root);
+        let before = names
+            .stat(&path, AttributeFilter::entry_only())
+            .await
+            .map_err(|error| end.blame(error))?
+            .entry;
         Ok(wanted.filter(|_| before.replicas != located.entry.replicas))
     }
 }

@@ -16,7 +16,7 @@ use gabion_protocol::keys::Role;
 use gabion_protocol::messages::master::{Call, ChunkserverCall, Envelope, Reply, Response};
 use gabion_protocol::messages::{Answer, decode};
 use gabion_protocol::net::{Connection, Incoming, Peer};
-use gabion_protocol::previous::{polls, removed_directories};
+use gabion_protocol::previous::{polls, queries, removed_directories};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{failures, roles};
@@ -163,7 +163,7 @@ async fn handle(
     frame: &Frame,
     ticket: &mut Option<Arc<Ticket>>,
 ) -> Reply {
-    let Envelope { call, fields } = match decode::<Envelope>(&frame.message) {
+    let Envelope { mut call, fields } = match decode::<Envelope>(&frame.message) {
         Ok(request) => request,
         Err(error) => {
             let error = WireError::new(ErrorCode::Protocol, format!("cannot decode the request: {error}"))
@@ -171,6 +171,7 @@ async fn handle(
             return Err(error).into();
         }
     };
+    let as_expected = queries::upgrade(&mut call);
     let Some(admitted) = master.memory.shares.admit(caller, &call) else {
         return Err(no_slot(master)).into();
     };
@@ -198,6 +199,7 @@ async fn handle(
     });
     let subscription = fields.lease_cursor.map(|cursor| cursor.subscription);
     let mut reply = master.settle(dependencies, (process, subscription), reply).await;
+    reply.answer = reply.answer.map(as_expected);
     if peer.introduction.level < LEVEL_MAX {
         reply.answer = reply.answer.map(removed_directories::downgrade);
     } else {

@@ -4,7 +4,7 @@ use gabion_protocol::error::WireError;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::{ATTRIBUTE_NAMES_MAX, LIST_PAGE_MAX};
-use gabion_protocol::messages::master::{AttributeFilter, KeyQuery, MetadataQuery, MetadataRead, Response};
+use gabion_protocol::messages::master::{AttributeFilter, Computed, KeyQuery, MetadataQuery, MetadataRead, Response};
 use gabion_protocol::path::FsPath;
 
 use super::query::{PAGE_BYTES_MAX, Read, at_path};
@@ -64,7 +64,9 @@ impl Master {
                 read_view(view, walk).await
             }
             MetadataRead::List { after, limit } => {
-                let is_small = query.path.is_root() && view.in_memory(|view| is_small(view, query.base)) == Some(true);
+                // Only a mount lists a directory by its inode. Other listings always wait for their turn.
+                let is_by_inode = query.path.is_root() && !query.filter.wants(Computed::EntryOnly);
+                let is_small = is_by_inode && view.in_memory(|view| is_small(view, query.base)) == Some(true);
                 let list = reading("list", query, grantor, move |view, query| {
                     let path = read::absolute(view, query.base, &query.path)?;
                     metadata::list(view, &path, after.as_deref(), (limit, PAGE_BYTES_MAX), &query.filter)

@@ -10,7 +10,7 @@ use gabion_protocol::keys::{Identity, Role, unhex};
 use gabion_protocol::limits::{LIST_PAGE_MAX, MESSAGE_BYTES_MAX};
 use gabion_protocol::messages::encode_onto;
 use gabion_protocol::messages::master::{
-    Freshness, MasterInfo, OverviewParts, Page, Query, QueryFields, Response, SnapshotQuery, Status, TrashEntry,
+    Freshness, MasterInfo, OverviewParts, Query, QueryFields, Response, SnapshotQuery, Status, TrashEntry,
 };
 use gabion_protocol::path::FsPath;
 
@@ -102,29 +102,17 @@ impl Master {
         let view = self.confine(asker, view).await?;
         read::rights::check_query(&view, &query).map_err(|error| refused("cannot inspect the cluster", error))?;
         let (view, query) = match (query, base) {
-            (Query::Stat { path }, Some(ino)) if path.is_root() => {
-                let stat = move |view: &View| read::stat_inode(view, ino).map_err(|error| refused(CANNOT_ASK, error));
-                return read_view(view, stat).await.map(Response::Entry);
-            }
             (query @ (Query::Locate { .. } | Query::CheckRight { .. }), _) | (query, None) => (view, query),
             (query, Some(ino)) => from_root(view, ino, query).await?,
         };
         let reads_many = matches!(
             query,
-            Query::List { .. }
-                | Query::Trash { .. }
-                | Query::TrashBelow { .. }
-                | Query::History { .. }
-                | Query::Snapshots { .. }
+            Query::Trash { .. } | Query::TrashBelow { .. } | Query::History { .. } | Query::Snapshots { .. }
         );
         let read: Read = match query {
-            Query::Stat { path } => at_path("find", path, |view, path| read::stat(view, path).map(Response::Entry)),
-            Query::List { path, after, limit } => at_path("list", path, move |view, path| {
-                read::list(view, path, after.as_deref(), limit).map(|page| Response::Page(fitting(page)))
-            }),
-            Query::Attributes { path } => at_path("find", path, |view, path| {
-                read::attributes(view, path).map(Response::Attributes)
-            }),
+            Query::Stat { .. } | Query::List { .. } | Query::Attributes { .. } => {
+                unreachable!("`handle` has translated it")
+            }
             Query::Resolve { path } => at_path("find", path, |view, path| {
                 read::follow(view, path).map(|(path, entry)| Response::Resolved { path, entry })
             }),
@@ -384,12 +372,9 @@ async fn from_root(view: View, base: Ino, mut query: Query) -> Result<(View, Que
 /// Returns the path that `query` is about, if it has one.
 fn path_of(query: &mut Query) -> Option<&mut FsPath> {
     match query {
-        Query::Stat { path }
-        | Query::List { path, .. }
-        | Query::Keys { path, .. }
+        Query::Keys { path, .. }
         | Query::Versions { path, .. }
         | Query::Locate { path, .. }
-        | Query::Attributes { path }
         | Query::Snapshots { path: Some(path), .. }
         | Query::AboutSnapshots(
             SnapshotQuery::Details { path: Some(path), .. } | SnapshotQuery::Schedules { path: Some(path), .. },
@@ -403,12 +388,6 @@ fn path_of(query: &mut Query) -> Option<&mut FsPath> {
         | Query::Place { path } => Some(path),
         _ => None,
     }
-}
-
-/// Returns as many entries of `page` as fit one message; the client asks for the rest.
-fn fitting(mut page: Page) -> Page {
-    page.more |= cut(&mut page.entries);
-    page
 }
 
 /// Removes the entries at the end that would not fit one message, and returns whether there were any.
@@ -473,7 +452,7 @@ mod tests {
     use super::*;
     use gabion_protocol::limits::NAME_BYTES_MAX;
     use gabion_protocol::messages::encode;
-    use gabion_protocol::messages::master::{Entry, EntryKind};
+    use gabion_protocol::messages::master::{Entry, EntryKind, Page};
 
     #[test]
     fn a_page_of_the_longest_names_fits_a_message() {
@@ -496,9 +475,9 @@ mod tests {
         };
         let whole = page(LIST_PAGE_MAX);
         assert!(encode(&Ok::<_, WireError>(Response::Page(whole.clone()))).len() > MESSAGE_BYTES_MAX);
-        let cut = fitting(whole);
-        assert!(cut.more && cut.entries.len() > 100);
-        assert!(encode(&Ok::<_, WireError>(Response::Page(cut))).len() <= MESSAGE_BYTES_MAX);
-        assert_eq!(fitting(page(3)), page(3));
+        let mut fitting = whole;
+        assert!(cut(&mut fitting.entries) && fitting.entries.len() > 100);
+        assert!(encode(&Ok::<_, WireError>(Response::Page(fitting))).len() <= MESSAGE_BYTES_MAX);
+        assert!(!cut(&mut page(3).entries));
     }
 }

@@ -42,12 +42,8 @@ pub(super) fn place_of(call: &Call) -> Option<(Ino, &str)> {
 
 fn place_of_query(query: &Query, base: Ino) -> Option<(Ino, &str)> {
     Some(match query {
-        Query::List { path, .. } | Query::Keys { path, .. } | Query::Versions { path, .. } => (base, path.as_str()),
-        Query::Stat { path }
-        | Query::Locate { path, .. }
-        | Query::Attributes { path }
-        | Query::Resolve { path }
-        | Query::Place { path } => (base, parent(path)),
+        Query::Keys { path, .. } | Query::Versions { path, .. } => (base, path.as_str()),
+        Query::Locate { path, .. } | Query::Resolve { path } | Query::Place { path } => (base, parent(path)),
         Query::LocateEach { paths, .. } => (base, parent(paths.first()?)),
         Query::Metadata(query) => match query.read {
             MetadataRead::List { .. } | MetadataRead::ListStored { .. } => (query.base, query.path.as_str()),

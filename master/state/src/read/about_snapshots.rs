@@ -143,7 +143,7 @@ fn page<K: Key<First = Ino>, T>(
 /// Compares the entries after `after` of two directories. The page ends once it has `bytes_max` encoded bytes.
 ///
 /// # Errors
-/// As [`super::list`] for either path.
+/// As [`super::stat`] for either path.
 pub fn diff(
     rows: &dyn Rows,
     older: &FsPath,

@@ -3,11 +3,11 @@
 use gabion_protocol::access::hidden::HIDDEN_PREFIX;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{LIST_PAGE_MAX, LISTED_ATTRIBUTES_BYTES_MAX, SNAPSHOT_DIRECTORY};
-use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{
     AttributeFilter, Attributes, Computed, DirectorySettings, FileTime, Metadata, MetadataPage, MetadataQuery,
     MetadataRead, PosixStat, VersionState,
 };
+use gabion_protocol::messages::{encode, encode_onto};
 use gabion_protocol::path::FsPath;
 use gabion_protocol::permissions::is_shown_by_mounts;
 
@@ -42,6 +42,9 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
         is_bare,
     } = *place;
     let mut entry = place.entry(rows, name)?;
+    if filter.wants(Computed::EntryOnly) {
+        return Ok(Metadata::new(entry));
+    }
     let parent = Some(inode.parent.ino).filter(|parent| ![ino, Parent::NOWHERE].contains(parent));
     let has_posix = filter.wants(Computed::Posix);
     if is_bare {
@@ -273,10 +276,11 @@ pub fn walk(rows: &dyn Rows, query: &MetadataQuery, bytes_max: usize) -> Result<
     Ok(MetadataPage { entries, more: false })
 }
 
-/// Returns a page of the directory at `path` as [`super::list`] does, of at most `bytes_max` encoded bytes.
+/// Returns the entries of the directory at `path` after the name `after`, in the order of their names' bytes. The page has at most
+/// `limit` entries and `bytes_max` encoded bytes.
 ///
 /// # Errors
-/// As [`super::list`].
+/// As [`super::stat`].
 pub fn list(
     rows: &dyn Rows,
     path: &FsPath,
@@ -285,7 +289,7 @@ pub fn list(
     filter: &AttributeFilter,
 ) -> Result<MetadataPage, ReadError> {
     let (found, more) = children(rows, path, after, limit)?;
-    let (mut entries, mut bytes) = (Vec::with_capacity(found.len()), 0);
+    let (mut entries, mut encoded) = (Vec::with_capacity(found.len()), Vec::new());
     for (name, place) in &found {
         let mut metadata = of_place(rows, name, place, filter)?;
         if place.at.is_some() && filter.wants(Computed::PastAccess) {
@@ -296,8 +300,8 @@ pub fn list(
             };
         }
         add_path_revisions(rows, path.names().chain([name.as_str()]), filter, &mut metadata)?;
-        bytes += encode(&metadata).len();
-        if bytes > bytes_max && !entries.is_empty() {
+        encoded = encode_onto(encoded, &metadata);
+        if encoded.len() > bytes_max && !entries.is_empty() {
             return Ok(MetadataPage { entries, more: true });
         }
         entries.push(metadata);

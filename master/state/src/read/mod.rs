@@ -19,8 +19,7 @@ use gabion_protocol::access::Reach;
 use gabion_protocol::ids::{Ino, RequestId, ServerId, StateTime};
 use gabion_protocol::limits::{GRANT_CHUNKS_MAX, LIST_PAGE_MAX, SNAPSHOT_DIRECTORY};
 use gabion_protocol::messages::master::{
-    AttributeFilter, Attributes, Entry, Page, QuotaReport, TrashAfter, TrashEntry, TrashId, TrashPage, TrashRef,
-    TrashTotals,
+    Entry, QuotaReport, TrashAfter, TrashEntry, TrashId, TrashPage, TrashRef, TrashTotals,
 };
 use gabion_protocol::path::FsPath;
 
@@ -137,40 +136,15 @@ pub fn place(rows: &dyn Rows, path: &FsPath) -> Result<(FsPath, bool), ReadError
     }
 }
 
-/// Returns the owner, group and extended attributes of what is at `path`. A symlink at the end of the path is not
-/// followed.
-///
-/// # Errors
-/// [`Refusal::NotFound`] if nothing is at the path; [`Refusal::NotDirectory`] if a file is where a directory must be;
-/// [`Refusal::TooManyLinks`] if following symlinks does not end; or [`ReadError::Rows`].
-pub fn attributes(rows: &dyn Rows, path: &FsPath) -> Result<Attributes, ReadError> {
-    Ok(metadata::stat(rows, Ino::ROOT, path, &AttributeFilter::All)?.attributes)
-}
-
 /// Returns how many items a page has if a client asks for `asked`: at least one, and `most` at most.
 fn page_limit(asked: u32, most: usize) -> usize {
     usize::try_from(asked).map_or(most, |asked| asked.clamp(1, most))
 }
 
-/// Returns at most `limit` entries of the directory at `path` after the name `after`, in the order of their names'
-/// bytes.
-///
-/// # Errors
-/// [`Refusal::NotFound`] if nothing is at the path; [`Refusal::NotDirectory`] if a file is where a directory must be;
-/// [`Refusal::TooManyLinks`] if following symlinks does not end; or [`ReadError::Rows`].
-pub fn list(rows: &dyn Rows, path: &FsPath, after: Option<&str>, limit: u32) -> Result<Page, ReadError> {
-    let (found, more) = children(rows, path, after, limit)?;
-    let entries = found.iter().map(|(name, place)| place.entry(rows, name));
-    Ok(Page {
-        entries: entries.collect::<Result<_, _>>()?,
-        more,
-    })
-}
-
 /// Names with their inodes, and whether more follow.
 type Children = (Vec<(String, Place)>, bool);
 
-/// Returns the names and inodes of a page of [`list`].
+/// Returns the names and inodes of a page of [`metadata::list`].
 fn children(rows: &dyn Rows, path: &FsPath, after: Option<&str>, limit: u32) -> Result<Children, ReadError> {
     let limit = page_limit(limit, LIST_PAGE_MAX);
     let (directory, at, inode) = match snapshots::resolve_visible(rows, path, FinalSymlink::Follow)? {

@@ -18,7 +18,9 @@
 use gabion_protocol::checksum::RunningCrc;
 use gabion_protocol::error::ErrorCode;
 use gabion_protocol::ids::*;
-use gabion_protocol::messages::master::{Entry, Registration, Seal, SizeHint, TrashId, TrashRef, UploadOptions};
+use gabion_protocol::messages::master::{
+    AttributeFilter, Entry, Page, Registration, Seal, SizeHint, TrashId, TrashRef, UploadOptions,
+};
 use gabion_protocol::path::FsPath;
 
 use gabion_state::access::keys::Standing;
@@ -350,6 +352,18 @@ impl Upload {
 }
 
 #[track_caller]
+/// Reads a page of the directory `path` as a plain listing does.
+fn read_entries(rows: &dyn Rows, path: &FsPath, after: Option<&str>, limit: u32) -> Result<Page, read::ReadError> {
+    read::metadata::list(rows, path, after, (limit, usize::MAX), &AttributeFilter::entry_only()).map(Page::from)
+}
+
+fn read_attributes(
+    rows: &dyn Rows,
+    path: &FsPath,
+) -> Result<gabion_protocol::messages::master::Attributes, read::ReadError> {
+    Ok(read::metadata::stat(rows, Ino::ROOT, path, &AttributeFilter::All)?.attributes)
+}
+
 pub fn path(text: &str) -> FsPath {
     FsPath::parse(text).unwrap()
 }

@@ -176,7 +176,7 @@ fn tree(rows: &MemoryRows, at: &FsPath) -> Vec<String> {
     if !at.is_in_snapshot() && read::stat(rows, &snapshot).is_ok() {
         found = tree(rows, &snapshot);
     }
-    for entry in read::list(rows, at, None, 1000).unwrap().entries {
+    for entry in read_entries(rows, at, None, 1000).unwrap().entries {
         let below = at.join(&entry.name).unwrap();
         found.push(format!("{below} {:?} {:o}", entry.kind, entry.mode));
         if entry.is_directory() {

@@ -8,7 +8,7 @@ use crate::messages::master::{Age, AttributeFilter, Attributes, Computed, Direct
 use crate::messages::{decode, encode};
 
 /// The name of each field, in the order of the variants.
-const NAMES: [(Computed, &str); 13] = [
+const NAMES: [(Computed, &str); 14] = [
     (Computed::EntriesStamp, "\0entries"),
     (Computed::HoleBytes, "\0holes"),
     (Computed::Posix, "\0posix"),
@@ -22,6 +22,7 @@ const NAMES: [(Computed, &str); 13] = [
     (Computed::DirectoryUse, "\0directory-use"),
     (Computed::Settings, "\0settings"),
     (Computed::Symlinks, "\0symlinks"),
+    (Computed::EntryOnly, "\0entry-only"),
 ];
 
 fn name_of(field: Computed) -> &'static str {
@@ -86,7 +87,7 @@ fn set_field(found: &mut Metadata, name: &str, value: &[u8]) -> Option<()> {
         Computed::Age => found.age = decode(value).ok()?,
         Computed::DirectoryUse => found.directory_use = decode(value).ok()?,
         Computed::Settings => found.settings = decode(value).ok(),
-        Computed::Ordinary | Computed::Symlinks => return None,
+        Computed::Ordinary | Computed::Symlinks | Computed::EntryOnly => return None,
     }
     Some(())
 }

@@ -39,7 +39,7 @@ tagged_fields! {
         /// The inode at which the query's path begins; the root if `None`.
         ///
         /// If no path leads to that inode any more, the answer is [`crate::ErrorCode::NotFound`]. With the path `/`,
-        /// [`Query::Stat`] and [`Query::Locate`] read the inode itself, even if it is in the trash.
+        /// [`Query::Locate`] reads the inode itself, even if it is in the trash.
         2 => base: Option<Ino>,
         /// Asks for the true state of located replicas. Otherwise those behind a bad network path are marked as unhealthy, so
         /// that the sender reads them last.

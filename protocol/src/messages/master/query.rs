@@ -9,12 +9,12 @@ use crate::path::FsPath;
 /// A read of the masters' state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Query {
-    /// Reads one file, directory or symlink. Answer: `Response::Entry`.
+    /// Reads the entry of [`Self::Metadata`]. Only the previous release sends this. Answer: `Response::Entry`.
     Stat {
         /// Its path.
         path: FsPath,
     },
-    /// Reads a page of a directory, in the order of names. Answer: `Response::Page`.
+    /// Reads a page of such entries. Only the previous release sends this. Answer: `Response::Page`.
     List {
         /// The path of the directory.
         path: FsPath,

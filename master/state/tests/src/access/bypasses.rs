@@ -136,7 +136,7 @@ fn an_s3_secret_reaches_only_keys_that_may_write_its_file() {
                     .entries;
                 let stat = read::metadata::stat(rows, Ino::ROOT, &file, all).unwrap();
                 [
-                    read::attributes(rows, &file).unwrap(),
+                    read_attributes(rows, &file).unwrap(),
                     stat.attributes,
                     listed.remove(0).attributes,
                 ]
@@ -161,7 +161,7 @@ fn ancestors_are_bare_and_a_granted_directory_cannot_be_replaced() {
         }],
     );
     machine.read_as("ann", |rows| {
-        let listed = |at| read::list(rows, &path(at), None, 9).unwrap().entries;
+        let listed = |at| read_entries(rows, &path(at), None, 9).unwrap().entries;
         let shown = |at| {
             listed(at)
                 .into_iter()
@@ -172,7 +172,7 @@ fn ancestors_are_bare_and_a_granted_directory_cannot_be_replaced() {
             (shown("/"), shown("/t")),
             (vec![("t".to_owned(), 0)], vec![("a".to_owned(), 10)])
         );
-        assert_eq!(read::attributes(rows, &path("/t")).unwrap(), Default::default());
+        assert_eq!(read_attributes(rows, &path("/t")).unwrap(), Default::default());
         assert_eq!(read::quota(rows, &path("/t")).unwrap().own.bytes, 0);
     });
     for op in [

@@ -25,7 +25,7 @@ fn all<K: Key>(rows: &MemoryRows) -> Vec<(K, K::Value)> {
 
 /// Adds the inodes at and below `at` to `found`.
 fn walk(rows: &MemoryRows, at: FsPath, ino: Ino, found: &mut BTreeMap<Ino, FsPath>) {
-    for entry in read::list(rows, &at, None, 1000).unwrap().entries {
+    for entry in read_entries(rows, &at, None, 1000).unwrap().entries {
         let below = at.join(&entry.name).unwrap();
         match entry.is_directory() {
             true => walk(rows, below, entry.ino, found),
@@ -549,7 +549,7 @@ fn answers(rows: &dyn Rows, target: &Target) -> Vec<String> {
     for at in [&target.file, &target.directory] {
         answers.extend([
             format!("{:?}", (read::stat(rows, at), read::follow(rows, at), read::place(rows, at))),
-            format!("{:?}", (read::attributes(rows, at), read::quota(rows, at), read::snapshots(rows, Some(at), None, 9))),
+            format!("{:?}", (read_attributes(rows, at), read::quota(rows, at), read::snapshots(rows, Some(at), None, 9))),
             format!("{:?}", read::metadata::list(rows, at, None, (1000, usize::MAX), filter)),
             format!("{:?}", read::key_listing::list(rows, at, &KeyQuery::default(), budget)),
         ]);

@@ -120,7 +120,7 @@ fn listings_come_in_pages() {
     let mut names = Vec::new();
     let mut after: Option<String> = None;
     loop {
-        let page = read::list(&machine.rows, &FsPath::root(), after.as_deref(), 2).unwrap();
+        let page = read_entries(&machine.rows, &FsPath::root(), after.as_deref(), 2).unwrap();
         names.extend(page.entries.iter().map(|entry| entry.name.clone()));
         after = names.last().cloned();
         if !page.more {

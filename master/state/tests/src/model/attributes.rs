@@ -25,7 +25,7 @@ impl Model {
     pub(super) fn compare_owners(&self) {
         for path in self.tree.keys() {
             let ino = read::stat(&self.machine.rows, path).unwrap().ino;
-            let told = read::attributes(&self.machine.rows, path).unwrap();
+            let told = read_attributes(&self.machine.rows, path).unwrap();
             let expected = self.owners.get(&ino).map_or("", String::as_str);
             assert_eq!(told.owner, expected, "{path}");
         }

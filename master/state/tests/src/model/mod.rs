@@ -1131,7 +1131,10 @@ impl Model {
         let mut shown = BTreeMap::from([(root.clone(), None)]);
         let mut directories = vec![root.clone()];
         while let Some(directory) = directories.pop() {
-            for entry in read::list(&self.machine.rows, &directory, None, 1000).unwrap().entries {
+            for entry in read_entries(&self.machine.rows, &directory, None, 1000)
+                .unwrap()
+                .entries
+            {
                 let path = directory.join(&entry.name).unwrap();
                 let node = match entry.kind {
                     EntryKind::Directory => {

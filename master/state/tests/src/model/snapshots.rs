@@ -243,7 +243,7 @@ impl Model {
             let expected: BTreeMap<_, _> = snapshot.tree.iter().map(told).collect();
             assert_eq!(shown, expected, "{root}");
             for (path, owner) in &snapshot.owners {
-                let told = read::attributes(&self.machine.rows, &snapshot.shown_at(path)).unwrap();
+                let told = read_attributes(&self.machine.rows, &snapshot.shown_at(path)).unwrap();
                 assert_eq!(&told.owner, owner, "{root}{path}");
             }
         }

@@ -140,7 +140,7 @@ impl Model {
         );
         let owner = |below: &String| {
             let at = path(&format!("{}{below}", shown.as_str().trim_end_matches('/')));
-            (below.clone(), read::attributes(&self.machine.rows, &at).unwrap().owner)
+            (below.clone(), read_attributes(&self.machine.rows, &at).unwrap().owner)
         };
         let owners = held.keys().map(owner).collect();
         self.copying.push(Copying {

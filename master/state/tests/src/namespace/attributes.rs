@@ -31,7 +31,7 @@ fn own(at: &str, owner: Option<&str>, group: Option<&str>) -> ClientCommand {
 }
 
 fn shown(machine: &Machine, at: &str) -> Attributes {
-    read::attributes(&machine.rows, &path(at)).unwrap()
+    read_attributes(&machine.rows, &path(at)).unwrap()
 }
 
 fn rows(machine: &Machine) -> usize {

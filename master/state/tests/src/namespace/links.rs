@@ -86,7 +86,7 @@ fn links_lead_on_from_their_directory_or_the_root() {
     // At the end, a link is itself for who asks so.
     let shown = read::stat(&machine.rows, &path("/dir/e/same")).unwrap();
     assert_eq!((shown.name.as_str(), shown.target()), ("same", Some("f")));
-    let names = read::list(&machine.rows, &path("/dir/e"), None, 9).unwrap().entries;
+    let names = read_entries(&machine.rows, &path("/dir/e"), None, 9).unwrap().entries;
     assert_eq!(
         names.iter().map(|entry| entry.name.as_str()).collect::<Vec<_>>(),
         ["f", "root", "same", "up"]
@@ -175,7 +175,7 @@ fn a_file_that_may_replace_goes_where_the_link_leads() {
         group: None,
     });
     assert_eq!(entry(client.run(&mut machine, itself)).modified_ms, 3);
-    let owner = |machine: &Machine, at: &str| read::attributes(&machine.rows, &path(at)).unwrap().owner;
+    let owner = |machine: &Machine, at: &str| read_attributes(&machine.rows, &path(at)).unwrap().owner;
     assert_eq!(
         (owner(&machine, "/l"), owner(&machine, "/d/f")),
         ("ann".to_owned(), String::new())
@@ -198,7 +198,7 @@ fn a_link_has_attributes_of_its_own() {
     });
     machine.apply(&Command::SetLevel { level: LEVEL_KNOWN });
     entry(client.run(&mut machine, set));
-    let extended = |at: &str| read::attributes(&machine.rows, &path(at)).unwrap().extended;
+    let extended = |at: &str| read_attributes(&machine.rows, &path(at)).unwrap().extended;
     assert_eq!(extended("/l"), [("a".to_owned(), vec![1])]);
     assert_eq!(extended("/f"), []);
     machine.check();
@@ -340,7 +340,7 @@ fn links_in_a_snapshot_stay_in_it_unless_they_are_absolute() {
     // From outside links lead into snapshots, and nothing is written there through them.
     entry(client.run(&mut machine, link("/p/d/.snapshot/s", "/then")));
     assert_eq!(led(&machine, "/then/in"), Ok(inside("f")));
-    let page = read::list(&machine.rows, &path("/then"), None, 9).unwrap();
+    let page = read_entries(&machine.rows, &path("/then"), None, 9).unwrap();
     assert_eq!(page.entries.len(), 9);
     let copy = |from: &str, to: &str| {
         ClientCommand::Copy(CopyFiles {

@@ -93,7 +93,7 @@ fn a_copy_opens_nothing_and_passes_no_privileges_on() {
         ];
         assert_eq!(ops.map(|op| cluster.run(op)), expected, "{level:?}");
         cluster.run(create("/windows", 0o644));
-        let kept = read::attributes(&cluster.0.rows, &path("/windows")).unwrap().extended;
+        let kept = read_attributes(&cluster.0.rows, &path("/windows")).unwrap().extended;
         assert_eq!(kept.len(), usize::from(level == 6), "{kept:?}");
         cluster.0.check();
     }

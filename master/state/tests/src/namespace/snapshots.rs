@@ -156,7 +156,7 @@ fn a_snapshot_is_listed_in_pages_of_any_length() {
     for limit in 1..=26 {
         let (mut listed, mut after) = (Vec::new(), None::<String>);
         loop {
-            let page = read::list(&machine.rows, &path("/d/.snapshot/s"), after.as_deref(), limit).unwrap();
+            let page = read_entries(&machine.rows, &path("/d/.snapshot/s"), after.as_deref(), limit).unwrap();
             assert!(page.entries.len() <= limit as usize);
             listed.extend(page.entries.into_iter().map(|entry| entry.name));
             if !page.more {
@@ -309,7 +309,7 @@ fn a_snapshot_stays_whole_while_its_directories_are_taken_apart_and_history_is_p
     machine.settle();
     machine.check();
     let names = |at: &str| {
-        let page = read::list(&machine.rows, &path(at), None, 10).unwrap();
+        let page = read_entries(&machine.rows, &path(at), None, 10).unwrap();
         page.entries
             .into_iter()
             .map(|entry| (entry.name, entry.children))
@@ -330,7 +330,7 @@ fn a_snapshot_keeps_owners_and_copies() {
     client.run(&mut machine, own("/d/f", "")).unwrap();
     client.run(&mut machine, own("/d", "bob")).unwrap();
     assert_eq!(rows_of(&machine, Kind::Attributes), 1, "{:?}", AttributesKey(file));
-    let owner = |at: &str| read::attributes(&machine.rows, &path(at)).unwrap().owner;
+    let owner = |at: &str| read_attributes(&machine.rows, &path(at)).unwrap().owner;
     assert_eq!(
         (owner("/d/.snapshot/s/f"), owner("/d/f")),
         ("ann".to_owned(), String::new())
@@ -390,7 +390,7 @@ fn a_listing_shows_what_stat_shows_live_and_in_a_snapshot() {
         });
     }
     for directory in ["/listed", "/listed/.snapshot/then"].map(path) {
-        let listed = read::list(&machine.rows, &directory, None, 100).unwrap().entries;
+        let listed = read_entries(&machine.rows, &directory, None, 100).unwrap().entries;
         assert_eq!(listed.len(), 50);
         for entry in listed {
             assert_eq!(

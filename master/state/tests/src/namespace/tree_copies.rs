@@ -91,12 +91,15 @@ impl World {
         let mut shown = Vec::new();
         let mut directories = vec![path(root)];
         while let Some(directory) = directories.pop() {
-            for entry in read::list(&self.machine.rows, &directory, None, 1000).unwrap().entries {
+            for entry in read_entries(&self.machine.rows, &directory, None, 1000)
+                .unwrap()
+                .entries
+            {
                 let at = directory.join(&entry.name).unwrap();
                 if entry.kind == EntryKind::Directory {
                     directories.push(at.clone());
                 }
-                let owner = read::attributes(&self.machine.rows, &at).unwrap().owner;
+                let owner = read_attributes(&self.machine.rows, &at).unwrap().owner;
                 let below = at.as_str()[root.len()..].to_owned();
                 shown.push((below, Entry { ino: Ino(0), ..entry }, owner));
             }
@@ -217,7 +220,7 @@ fn an_owner_given_meanwhile_does_not_show() {
     assert!(!w.kinds().contains(&Kind::History));
     w.finish(begun, 2);
     for at in ["/copy/f", "/copy/a/deep"] {
-        assert_eq!(read::attributes(&w.machine.rows, &path(at)).unwrap().owner, "", "{at}");
+        assert_eq!(read_attributes(&w.machine.rows, &path(at)).unwrap().owner, "", "{at}");
     }
 }
 

@@ -92,7 +92,7 @@ fn changes(at: &str) -> Vec<ClientCommand> {
 fn other_team(machine: &Machine) -> String {
     let seen = ["/b", "/b/f", "/b/new"].map(|at| {
         let entry = read::follow(&machine.rows, &path(at)).ok();
-        (entry, read::attributes(&machine.rows, &path(at)).ok())
+        (entry, read_attributes(&machine.rows, &path(at)).ok())
     });
     format!("{seen:?}")
 }

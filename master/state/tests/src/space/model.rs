@@ -155,7 +155,7 @@ fn peeled(machine: &Machine, snapshots: &Snapshots) -> SpaceParts {
     // What is left and has no visible path belongs to old versions.
     let (mut directories, mut visible) = (vec![FsPath::root()], std::collections::BTreeMap::new());
     while let Some(directory) = directories.pop() {
-        for found in read::list(&machine.rows, &directory, None, 1000).unwrap().entries {
+        for found in read_entries(&machine.rows, &directory, None, 1000).unwrap().entries {
             directories.extend(found.is_directory().then(|| directory.join(&found.name).unwrap()));
             let (extents, _) = read::extents(&machine.rows, found.ino, None, 0, 1000).unwrap();
             visible.extend(extents.iter().map(|of| (of.extent.chunk, 3 * of.chunk.length)));

@@ -93,7 +93,9 @@ fn live_tree(world: &World) -> Tree {
     while let Some(at) = unvisited.pop() {
         let found = world.found(&path(&at));
         if found.entry.is_directory() {
-            let entries = read::list(&world.machine.rows, &path(&at), None, 1000).unwrap().entries;
+            let entries = read_entries(&world.machine.rows, &path(&at), None, 1000)
+                .unwrap()
+                .entries;
             unvisited.extend(entries.iter().map(|entry| format!("{at}/{}", entry.name)));
         }
         let seen = Seen {
@@ -508,7 +510,7 @@ fn a_directory_shows_the_snapshots_above_it_to_those_who_may_read_them() {
     let listed = |world: &World, key| {
         let page = world
             .machine
-            .read_as(key, |rows| read::list(rows, &path("/v/d/sub/.snapshot"), None, 9));
+            .read_as(key, |rows| read_entries(rows, &path("/v/d/sub/.snapshot"), None, 9));
         Vec::from_iter(page.unwrap().entries.into_iter().map(|entry| entry.name))
     };
     assert_eq!(listed(&world, "root"), ["above", "own", "top"]);

@@ -352,7 +352,7 @@ fn a_history_grant_opens_the_past_of_one_directory_and_nothing_else() {
     ] {
         world.machine.read_as("guest", |rows| {
             assert!(
-                read::open(rows, None, &path(at)).is_err() && read::list(rows, &path(at), None, 9).is_err(),
+                read::open(rows, None, &path(at)).is_err() && read_entries(rows, &path(at), None, 9).is_err(),
                 "{at}"
             );
         });

@@ -144,7 +144,7 @@ fn a_directory_can_be_removed_once_its_last_version_has_expired() {
     world.edit("/v/f", publish, shorter.into()).unwrap();
     world.run(remove("/v/f", false)).unwrap();
     assert!(
-        read::list(&world.machine.rows, &path("/v"), None, 1)
+        read_entries(&world.machine.rows, &path("/v"), None, 1)
             .unwrap()
             .entries
             .is_empty()

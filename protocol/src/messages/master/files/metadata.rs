@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use crate::classes::StoragePolicy;
 use crate::ids::{Ino, SessionId};
 use crate::messages::master::{
-    Attributes, Entry, ErasurePolicy, FileVersion, InodeRevision, PosixStat, QuotaLimits, VersionInfo, VersionState,
-    Versioning,
+    Attributes, Entry, ErasurePolicy, FileVersion, InodeRevision, Page, PosixStat, QuotaLimits, VersionInfo,
+    VersionState, Versioning,
 };
 use crate::path::FsPath;
 use crate::permissions::{ACL_ATTRIBUTES, PastAccess};
@@ -177,6 +177,13 @@ impl MetadataPage {
     }
 }
 
+impl From<MetadataPage> for Page {
+    fn from(MetadataPage { entries, more }: MetadataPage) -> Self {
+        let entries = entries.into_iter().map(|found| found.entry).collect();
+        Self { entries, more }
+    }
+}
+
 /// A part of [`Metadata`] that the masters compute only if a query asks for it. Masters that do not know it leave it out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
@@ -207,6 +214,9 @@ pub enum Computed {
     Settings,
     /// The versions that are symlinks. They are not S3 objects, so queries for versions omit them by default.
     Symlinks,
+    /// Nothing but the field `entry`, which is the cheapest to read. The time of a directory then stands still while its entries
+    /// change. Masters of release 0.4.0 ignore this.
+    EntryOnly,
 }
 
 /// The extended attributes and the computed fields that an answer should have.
@@ -234,6 +244,12 @@ impl AttributeFilter {
     pub fn computed<N: Into<String>>(fields: &[Computed], names: impl IntoIterator<Item = N>) -> Self {
         let (fields, names) = (fields.to_vec(), names.into_iter().map(Into::into).collect());
         Self::Computed { fields, names }
+    }
+
+    /// Returns the filter for [`Computed::EntryOnly`].
+    #[must_use]
+    pub fn entry_only() -> Self {
+        Self::None.and(Computed::EntryOnly)
     }
 
     /// Returns the filter for what a mount needs to know of every entry.
