@@ -111,7 +111,7 @@ impl Client {
     /// Returns the file that `path` leads to, and its mode.
     async fn target(&self, path: &FsPath) -> Result<(Target, u32), Error> {
         let (found, entry) = self.resolve(path).await?;
-        if self.state.masters.refuses_symlinks && found != *path {
+        if self.state.masters.terms.refuses_symlinks && found != *path {
             let message = format!("cannot write to {path}: it passes through a symlink");
             return Err(WireError::new(ErrorCode::NotDirectory, message).into());
         }

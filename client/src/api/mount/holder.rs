@@ -157,7 +157,7 @@ impl Client {
     #[doc(hidden)]
     #[must_use]
     pub fn fenced_by(&self, holder: &Holder) -> Self {
-        let state = Arc::new(self.state.fenced_by(holder.status.id));
+        let state = Arc::new(self.state.with_terms(|terms| terms.holder = Some(holder.status.id)));
         state.start_background_tasks();
         Self { state }
     }

@@ -46,7 +46,7 @@ impl Client {
     /// Outside a Tokio runtime.
     #[must_use]
     pub fn without_symlinks(&self) -> Self {
-        Self::run(self.state.without_symlinks())
+        Self::run(self.state.with_terms(|terms| terms.refuses_symlinks = true))
     }
 
     /// Creates a symlink at `path` that leads to `target`, and returns its entry. `target` is an absolute path, or a

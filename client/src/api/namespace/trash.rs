@@ -33,7 +33,7 @@ impl Client {
     /// Outside a Tokio runtime.
     #[must_use]
     pub fn with_trash(&self, uses_trash: bool) -> Self {
-        Self::run(self.state.with_trash(uses_trash))
+        Self::run(self.state.with_terms(|terms| terms.bypasses_trash = !uses_trash))
     }
 
     /// Moves the file, symlink or empty directory at `path` to the trash, from where [`Client::restore`] brings it

@@ -36,6 +36,7 @@ use gabion_protocol::permissions::USUAL_UMASK;
 use gabion_protocol::{ErrorCode, WireError};
 use parking_lot::Mutex;
 
+use crate::base::config::Config;
 use crate::base::error::unpack;
 use crate::connections::leases::LeaseCache;
 use crate::policy::route::Route;
@@ -65,12 +66,7 @@ pub(crate) struct Masters {
     check: Arc<ClusterCheck>,
     /// Shared by all sessions and connections of the process, because any answer can carry events for it.
     pub(crate) leases: Arc<LeaseCache>,
-    /// The holder of file locks that every session joins before its first command.
-    holder: Option<HolderId>,
-    /// Whether commands are forbidden to follow symlinks.
-    pub(crate) refuses_symlinks: bool,
-    umask: u32,
-    bypasses_trash: bool,
+    pub(crate) terms: Terms,
     sessions: Sessions,
     /// For records that chunkservers carry to the masters: such a permit is held while chunks are requested, which
     /// takes commands of the other session. In one session these would wait for permits that wait for them.
@@ -84,6 +80,17 @@ pub(crate) struct Masters {
     batches: Arc<CommandBatches>,
     /// For the tasks that send them.
     me: Weak<Self>,
+}
+
+/// What applies to all commands of one client.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Terms {
+    /// The holder of file locks that every session joins before its first command.
+    pub(crate) holder: Option<HolderId>,
+    /// Whether commands are forbidden to follow symlinks.
+    pub(crate) refuses_symlinks: bool,
+    pub(crate) umask: u32,
+    pub(crate) bypasses_trash: bool,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -159,67 +166,26 @@ fn session_expired() -> WireError {
 }
 
 impl Masters {
-    pub(crate) fn new(
-        addresses: &[String],
-        dialer: Dialer,
-        wait: Duration,
-        (umask, bypasses_trash): (u32, bool),
-    ) -> Arc<Self> {
+    pub(crate) fn new(config: &Config, dialer: Dialer) -> Arc<Self> {
         let mut fleet = MasterList::default();
-        for address in addresses {
+        for address in &config.masters {
             fleet.position(address);
         }
-        Self::with(
-            fleet,
-            Arc::new(ClusterCheck::new(addresses)),
-            Arc::default(),
-            dialer,
-            wait,
-            None,
-            (false, umask, bypasses_trash),
-        )
+        let terms = Terms {
+            holder: None,
+            refuses_symlinks: false,
+            umask: config.umask,
+            bypasses_trash: config.bypasses_trash,
+        };
+        let check = Arc::new(ClusterCheck::new(&config.masters));
+        Self::with(fleet, check, Arc::default(), dialer, config.wait, terms)
     }
 
-    /// Returns the same masters with new sessions, which join `holder`. The connections are shared.
-    pub(crate) fn fenced_by(&self, holder: HolderId) -> Arc<Self> {
-        let fleet = self.fleet.lock().clone();
-        Self::with(
-            fleet,
-            Arc::clone(&self.check),
-            Arc::clone(&self.leases),
-            self.dialer.clone(),
-            self.wait,
-            Some(holder),
-            (self.refuses_symlinks, self.umask, self.bypasses_trash),
-        )
-    }
-
-    /// Returns the same masters with new sessions, whose commands follow no symlinks. The connections are shared.
-    pub(crate) fn without_symlinks(&self) -> Arc<Self> {
-        let fleet = self.fleet.lock().clone();
-        Self::with(
-            fleet,
-            Arc::clone(&self.check),
-            Arc::clone(&self.leases),
-            self.dialer.clone(),
-            self.wait,
-            self.holder,
-            (true, self.umask, self.bypasses_trash),
-        )
-    }
-
-    /// Returns the same masters with new sessions, whose commands use the trash or bypass it. The connections are shared.
-    pub(crate) fn with_trash(&self, uses_trash: bool) -> Arc<Self> {
-        let fleet = self.fleet.lock().clone();
-        Self::with(
-            fleet,
-            Arc::clone(&self.check),
-            Arc::clone(&self.leases),
-            self.dialer.clone(),
-            self.wait,
-            self.holder,
-            (self.refuses_symlinks, self.umask, !uses_trash),
-        )
+    /// Returns the same masters with new sessions, whose terms `change` adjusts. The connections are shared.
+    pub(crate) fn with_terms(&self, change: impl FnOnce(&mut Terms)) -> Arc<Self> {
+        let (fleet, mut terms) = (self.fleet.lock().clone(), self.terms);
+        change(&mut terms);
+        self.derive(fleet, self.wait, terms)
     }
 
     /// Returns the same masters with new connections and sessions, and with the timeout `wait`.
@@ -228,15 +194,13 @@ impl Masters {
         for endpoint in &mut fleet.endpoints {
             *endpoint = Arc::new(endpoint.sibling());
         }
-        Self::with(
-            fleet,
-            Arc::clone(&self.check),
-            Arc::clone(&self.leases),
-            self.dialer.clone(),
-            wait,
-            None,
-            (self.refuses_symlinks, self.umask, self.bypasses_trash),
-        )
+        let holder = None;
+        self.derive(fleet, wait, Terms { holder, ..self.terms })
+    }
+
+    fn derive(&self, fleet: MasterList, wait: Duration, terms: Terms) -> Arc<Self> {
+        let (check, leases) = (Arc::clone(&self.check), Arc::clone(&self.leases));
+        Self::with(fleet, check, leases, self.dialer.clone(), wait, terms)
     }
 
     fn with(
@@ -245,16 +209,12 @@ impl Masters {
         leases: Arc<LeaseCache>,
         dialer: Dialer,
         wait: Duration,
-        holder: Option<HolderId>,
-        (refuses_symlinks, umask, bypasses_trash): (bool, u32, bool),
+        terms: Terms,
     ) -> Arc<Self> {
         Arc::new_cyclic(|me| Self {
             dialer,
             wait,
-            holder,
-            refuses_symlinks,
-            umask,
-            bypasses_trash,
+            terms,
             fleet: Mutex::new(fleet),
             check,
             leases,
@@ -289,17 +249,17 @@ impl Masters {
         let concerns_trash = may_destroy && self.is_upgraded();
         // Only a mount sends mutations. Other programs may share a removed file between several clients.
         let keeps_open = !matches!(command.op, Op::Edit(_)) && command.op.edits().any(|edit| edit.options.keep_open);
-        let states_umask = self.umask != USUAL_UMASK && self.is_upgraded();
+        let states_umask = self.terms.umask != USUAL_UMASK && self.is_upgraded();
         let fields = CommandFields::default()
-            .umask(states_umask.then_some(self.umask))
-            .no_symlinks(self.refuses_symlinks)
+            .umask(states_umask.then_some(self.terms.umask))
+            .no_symlinks(self.terms.refuses_symlinks)
             .claims(keeps_open)
             .actors(if concerns_trash {
                 on_behalf::actors()
             } else {
                 Vec::new()
             })
-            .bypasses_trash(concerns_trash && self.bypasses_trash)
+            .bypasses_trash(concerns_trash && self.terms.bypasses_trash)
             .verbatim(verbatim::applies());
         CommandCall { command, user, fields }
     }

@@ -223,11 +223,11 @@ impl Masters {
             renewed: Mutex::new(Some(asked)),
             window: Mutex::new(Window::new(
                 REPLY_SLOTS,
-                self.holder.map_or(1, |_| HOLDER_SEQUENCE_FIRST),
+                self.terms.holder.map_or(1, |_| HOLDER_SEQUENCE_FIRST),
             )),
             room: Notify::new(),
         });
-        if let Some(holder) = self.holder {
+        if let Some(holder) = self.terms.holder {
             // Boxed, so that the future of every command stays small.
             Box::pin(self.command_within(&session, Op::Holder(HolderCommand::Join(holder)), self.wait)).await?;
         }

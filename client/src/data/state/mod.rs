@@ -17,7 +17,7 @@ mod upload_leases;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use gabion_protocol::ids::{HolderId, ServerId};
+use gabion_protocol::ids::ServerId;
 use gabion_protocol::limits::{STREAMS_PER_CONNECTION_MAX, UPLOAD_LEASE_MS};
 use gabion_protocol::net::Dialer;
 use gabion_protocol::paths::PathMonitor;
@@ -25,7 +25,7 @@ use tokio::sync::Semaphore;
 
 use crate::Config;
 use crate::connections::chunkservers::Servers;
-use crate::connections::masters::Masters;
+use crate::connections::masters::{Masters, Terms};
 use crate::data::bandwidth::Bandwidth;
 use crate::data::disk_cache::DiskCache;
 use crate::data::memory::Memory;
@@ -63,12 +63,7 @@ pub(crate) struct ClientState {
 impl ClientState {
     /// Creates the state of a client that identifies itself as `dialer` does. Nothing is sent yet.
     pub(crate) fn new(config: Config, dialer: Dialer) -> Self {
-        let masters = Masters::new(
-            &config.masters,
-            dialer,
-            config.wait,
-            (config.umask, config.bypasses_trash),
-        );
+        let masters = Masters::new(&config, dialer);
         let memory = Memory::new(config.memory_bytes_max);
         let disk_cache = config.disk_cache.clone().map(DiskCache::new).map(Arc::new);
         Self::with(config, masters, memory, PathMonitor::default(), disk_cache)
@@ -82,19 +77,9 @@ impl ClientState {
         )
     }
 
-    /// Creates the state of another client whose sessions join `holder`. It shares the memory limit with this one.
-    pub(crate) fn fenced_by(&self, holder: HolderId) -> Self {
-        self.derive(self.masters.fenced_by(holder), Arc::clone(&self.memory))
-    }
-
-    /// Creates the state of another client whose commands follow no symlinks. It shares the memory limit with this one.
-    pub(crate) fn without_symlinks(&self) -> Self {
-        self.derive(self.masters.without_symlinks(), Arc::clone(&self.memory))
-    }
-
-    /// Creates the state of another client whose commands use the trash or bypass it. It shares the memory limit with this one.
-    pub(crate) fn with_trash(&self, uses_trash: bool) -> Self {
-        self.derive(self.masters.with_trash(uses_trash), Arc::clone(&self.memory))
+    /// Returns the state of a client that shares the memory and the connections to the masters, and whose terms `change` adjusts.
+    pub(crate) fn with_terms(&self, change: impl FnOnce(&mut Terms)) -> Self {
+        self.derive(self.masters.with_terms(change), Arc::clone(&self.memory))
     }
 
     fn derive(&self, masters: Arc<Masters>, memory: Arc<Memory>) -> Self {
