@@ -3,7 +3,7 @@
 use gabion_protocol::messages::master::{
     Admin, Call, Response, SpaceByClass, StorageAnswer, StorageCall, StorageDirectory, StorageRequest, StorageUsage,
 };
-use gabion_protocol::{FsPath, StoragePolicy, WireError};
+use gabion_protocol::{FsPath, StoragePolicy};
 
 use crate::base::error::{Context as _, unpack};
 use crate::{Error, Operator};
@@ -20,15 +20,13 @@ impl Operator {
         path: &FsPath,
         policy: Option<StoragePolicy>,
     ) -> Result<Option<StorageDirectory>, Error> {
-        let applied = self
-            .storage_directories(StorageRequest::Set {
-                path: path.clone(),
-                policy,
-            })
-            .await;
-        Ok(applied
-            .context(|| format!("cannot change the storage policy of {path}"))?
-            .pop())
+        let request = Admin::Storage(StorageRequest::Set {
+            path: path.clone(),
+            policy,
+        });
+        let answer = self.state.masters.admin(request).await;
+        unpack!(answer, Response::Storage(StorageAnswer::Policies(mut applied)) => applied.pop())
+            .context(|| format!("cannot change the storage policy of {path}"))
     }
 
     /// Returns all storage policies.
@@ -36,20 +34,13 @@ impl Operator {
     /// # Errors
     /// As [`Self::set_storage_policy`].
     pub async fn storage_policies(&self) -> Result<Vec<StorageDirectory>, Error> {
-        let mut all: Vec<StorageDirectory> = Vec::new();
-        loop {
-            let after = all.last().map(|last| last.directory);
-            let page = self.storage_directories(StorageRequest::List { after }).await;
-            match page.context(|| "cannot list the storage policies")? {
-                page if page.is_empty() => return Ok(all),
-                page => all.extend(page),
-            }
-        }
-    }
-
-    async fn storage_directories(&self, request: StorageRequest) -> Result<Vec<StorageDirectory>, WireError> {
-        let answer = self.state.masters.admin(Admin::Storage(request)).await;
-        unpack!(answer, Response::Storage(StorageAnswer::Policies(policies)) => policies)
+        let request = |last: Option<&StorageDirectory>| {
+            let after = last.map(|last| last.directory);
+            Call::Admin(Admin::Storage(StorageRequest::List { after }))
+        };
+        let page = |answer| unpack!(answer, Response::Storage(StorageAnswer::Policies(page)) => (page, true));
+        let all = self.state.masters.ask_for_all(request, page).await;
+        all.context(|| "cannot list the storage policies")
     }
 
     /// Returns the policy that applies to `path`, and in which classes the files at and below it are. The leader visits every file.

@@ -1,7 +1,7 @@
 //! Calls for operators about disks and single chunks.
 
 use gabion_protocol::ids::{ChunkId, ServerId};
-use gabion_protocol::messages::master::{Admin, ChunkInfo, ChunkReport, Query, Response, ServerDisks};
+use gabion_protocol::messages::master::{Admin, Call, ChunkInfo, ChunkReport, Query, Response, ServerDisks};
 
 use crate::base::error::{Context as _, unpack};
 use crate::{Error, Operator};
@@ -12,17 +12,13 @@ impl Operator {
     /// # Errors
     /// `ErrorCode::WrongRole` without the key of an operator, and any error of reaching the masters ([`Error`]).
     pub async fn disks(&self) -> Result<Vec<ServerDisks>, Error> {
-        let mut all: Vec<ServerDisks> = Vec::new();
-        loop {
-            let after = all.last().map(|last| last.server);
-            let answer = self.state.masters.admin(Admin::DiskPage { after }).await;
-            let page = unpack!(answer, Response::DiskPage { servers, more } => (servers, more));
-            let (servers, more) = page.context(|| "cannot list the disks")?;
-            all.extend(servers);
-            if !more {
-                return Ok(all);
-            }
-        }
+        let request = |last: Option<&ServerDisks>| {
+            let after = last.map(|last| last.server);
+            Call::Admin(Admin::DiskPage { after })
+        };
+        let page = |answer| unpack!(answer, Response::DiskPage { servers, more } => (servers, more));
+        let all = self.state.masters.ask_for_all(request, page).await;
+        all.context(|| "cannot list the disks")
     }
 
     /// Makes the chunkserver `server` drain the disk with the id `disk`: its replicas are made elsewhere, and then

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use gabion_protocol::erasure::Scheme;
 use gabion_protocol::messages::master::{
-    Admin, DirectoryPolicy, Entry, ErasureAnswer, ErasureRequest, ErasureUsage, Extent, LostStripe, Query, Replica,
-    Response, StripeInfo,
+    Admin, Call, DirectoryPolicy, Entry, ErasureAnswer, ErasureRequest, ErasureUsage, Extent, LostStripe, Query,
+    Replica, Response, StripeInfo,
 };
 use gabion_protocol::{ChunkId, ErrorCode, FsPath, WireError};
 
@@ -69,15 +69,13 @@ impl Operator {
     /// # Errors
     /// As [`Self::set_erasure_policy`].
     pub async fn erasure_policies(&self) -> Result<Vec<DirectoryPolicy>, Error> {
-        let mut all: Vec<DirectoryPolicy> = Vec::new();
-        loop {
-            let after = all.last().map(|policy| policy.directory);
-            let page = self.policies(ErasureRequest::List { after }).await;
-            match page.context(|| "cannot list the erasure-coding policies")? {
-                page if page.is_empty() => return Ok(all),
-                page => all.extend(page),
-            }
-        }
+        let request = |last: Option<&DirectoryPolicy>| {
+            let after = last.map(|policy| policy.directory);
+            Call::Admin(Admin::Erasure(ErasureRequest::List { after }))
+        };
+        let page = |answer| unpack!(answer, Response::Erasure(ErasureAnswer::Policies(page)) => (page, true));
+        let all = self.state.masters.ask_for_all(request, page).await;
+        all.context(|| "cannot list the erasure-coding policies")
     }
 
     async fn policies(&self, request: ErasureRequest) -> Result<Vec<DirectoryPolicy>, WireError> {

@@ -2,7 +2,7 @@
 
 use gabion_protocol::ids::{HolderId, Ino};
 use gabion_protocol::limits::HOLDERS_PAGE;
-use gabion_protocol::messages::master::{Admin, HolderInfo, HolderRequest, Response};
+use gabion_protocol::messages::master::{Admin, Call, HolderInfo, HolderRequest, Response};
 
 use crate::base::error::{Context as _, unexpected_from_master, unpack};
 use crate::{Error, Operator};
@@ -14,21 +14,13 @@ impl Operator {
     /// `ErrorCode::WrongRole` without the key of an operator, and
     /// any error of reaching the masters ([`Error`]).
     pub async fn holders(&self, file: Option<Ino>) -> Result<Vec<HolderInfo>, Error> {
-        let mut all: Vec<HolderInfo> = Vec::new();
-        loop {
-            let after = all.last().map(|holder| holder.id);
-            let answer = self
-                .state
-                .masters
-                .admin(Admin::Holders(HolderRequest::List { file, after }))
-                .await;
-            let page = unpack!(answer, Response::Holders(page) => page).context(|| "cannot list the holders")?;
-            let is_last = page.len() < HOLDERS_PAGE;
-            all.extend(page);
-            if is_last {
-                return Ok(all);
-            }
-        }
+        let request = |last: Option<&HolderInfo>| {
+            let after = last.map(|holder| holder.id);
+            Call::Admin(Admin::Holders(HolderRequest::List { file, after }))
+        };
+        let page = |answer| unpack!(answer, Response::Holders(page) => { let more = page.len() >= HOLDERS_PAGE; (page, more) });
+        let all = self.state.masters.ask_for_all(request, page).await;
+        all.context(|| "cannot list the holders")
     }
 
     /// Releases all locks of a holder, and keeps the programs that held them from changing anything. Returns the holder as it

@@ -4,8 +4,8 @@ use gabion_protocol::FsPath;
 use gabion_protocol::limits::{LIST_PAGE_MAX, SNAPSHOT_DIRECTORY};
 use gabion_protocol::messages::master::mirrors::Displacement;
 use gabion_protocol::messages::master::{
-    HistoryPage, HistoryPart, LockEnd, Op, Query, Response, ScheduleInfo, ScheduleRule, SnapshotAfter, SnapshotAnswer,
-    SnapshotChange, SnapshotDetails, SnapshotInfo, SnapshotQuery,
+    Call, Freshness, HistoryPage, HistoryPart, LockEnd, Op, Query, Response, ScheduleInfo, ScheduleRule, SnapshotAfter,
+    SnapshotAnswer, SnapshotChange, SnapshotDetails, SnapshotInfo, SnapshotQuery,
 };
 
 use crate::base::error::{Context as _, unpack};
@@ -49,22 +49,13 @@ impl Client {
     /// # Errors
     /// `ErrorCode::NotFound` if there is no such directory, and any error of reaching the masters ([`Error`]).
     pub async fn snapshots(&self, directory: Option<&FsPath>) -> Result<Vec<SnapshotInfo>, Error> {
-        let what = || cannot_list("snapshots", directory);
-        let mut all: Vec<SnapshotInfo> = Vec::new();
-        loop {
-            let query = Query::Snapshots {
-                path: directory.cloned(),
-                after: all.last().map(SnapshotAfter::from),
-                limit: LIST_PAGE_MAX as u32,
-            };
-            let answer = self.state.masters.query(query).await;
-            let mut page = unpack!(answer, Response::Snapshots(page) => page).context(what)?;
-            let more = page.more && !page.snapshots.is_empty();
-            all.append(&mut page.snapshots);
-            if !more {
-                return Ok(all);
-            }
-        }
+        let request = |last: Option<&SnapshotInfo>| {
+            let (path, after, limit) = (directory.cloned(), last.map(SnapshotAfter::from), LIST_PAGE_MAX as u32);
+            Call::query(Query::Snapshots { path, after, limit }, Freshness::Linearizable)
+        };
+        let page = |answer| unpack!(answer, Response::Snapshots(page) => (page.snapshots, page.more));
+        let all = self.state.masters.ask_for_all(request, page).await;
+        all.context(|| cannot_list("snapshots", directory))
     }
 
     /// Returns the page of the history of `path` that begins at `part`, and that path without symlinks.
@@ -83,24 +74,13 @@ impl Client {
     /// # Errors
     /// As [`Self::snapshots`].
     pub async fn snapshot_details(&self, directory: Option<&FsPath>) -> Result<Vec<SnapshotDetails>, Error> {
-        let mut all: Vec<SnapshotDetails> = Vec::new();
-        loop {
-            let (path, after) = (
-                directory.cloned(),
-                all.last().map(|last| SnapshotAfter::from(&last.info)),
-            );
-            let answer = self
-                .state
-                .masters
-                .query(Query::AboutSnapshots(SnapshotQuery::Details { path, after }))
-                .await;
-            let page = unpack!(answer, Response::AboutSnapshots(SnapshotAnswer::Details { snapshots, more }) => (snapshots, more));
-            let (snapshots, more) = page.context(|| cannot_list("snapshots", directory))?;
-            all.extend(snapshots);
-            if !more {
-                return Ok(all);
-            }
-        }
+        let request = |last: Option<&SnapshotDetails>| {
+            let (path, after) = (directory.cloned(), last.map(|last| SnapshotAfter::from(&last.info)));
+            about(SnapshotQuery::Details { path, after })
+        };
+        let page = |answer| unpack!(answer, Response::AboutSnapshots(SnapshotAnswer::Details { snapshots, more }) => (snapshots, more));
+        let all = self.state.masters.ask_for_all(request, page).await;
+        all.context(|| cannot_list("snapshots", directory))
     }
 
     /// Locks a snapshot, or extends its lock. Nobody can then remove it before `end`, and this cannot be undone.
@@ -140,21 +120,13 @@ impl Client {
     /// # Errors
     /// As [`Self::snapshots`].
     pub async fn snapshot_schedules(&self, directory: Option<&FsPath>) -> Result<Vec<ScheduleInfo>, Error> {
-        let mut all: Vec<ScheduleInfo> = Vec::new();
-        loop {
-            let (path, after) = (directory.cloned(), all.last().map(|last| last.root));
-            let answer = self
-                .state
-                .masters
-                .query(Query::AboutSnapshots(SnapshotQuery::Schedules { path, after }))
-                .await;
-            let page = unpack!(answer, Response::AboutSnapshots(SnapshotAnswer::Schedules { schedules, more }) => (schedules, more));
-            let (schedules, more) = page.context(|| cannot_list("schedules", directory))?;
-            all.extend(schedules);
-            if !more {
-                return Ok(all);
-            }
-        }
+        let request = |last: Option<&ScheduleInfo>| {
+            let (path, after) = (directory.cloned(), last.map(|last| last.root));
+            about(SnapshotQuery::Schedules { path, after })
+        };
+        let page = |answer| unpack!(answer, Response::AboutSnapshots(SnapshotAnswer::Schedules { schedules, more }) => (schedules, more));
+        let all = self.state.masters.ask_for_all(request, page).await;
+        all.context(|| cannot_list("schedules", directory))
     }
 
     /// Returns the schedules whose directories have moved, and have been replaced by directories without a schedule.
@@ -162,14 +134,14 @@ impl Client {
     /// # Errors
     /// Any error of reaching the masters.
     pub async fn displaced_schedules(&self) -> Result<Vec<Displacement>, Error> {
-        let answer = self
-            .state
-            .masters
-            .query(Query::AboutSnapshots(SnapshotQuery::Displaced))
-            .await;
+        let answer = self.state.masters.ask(about(SnapshotQuery::Displaced)).await;
         unpack!(answer, Response::AboutSnapshots(SnapshotAnswer::Displaced(found)) => found)
             .context(|| cannot_list("schedules", None))
     }
+}
+
+fn about(query: SnapshotQuery) -> Call {
+    Call::query(Query::AboutSnapshots(query), Freshness::Linearizable)
 }
 
 fn cannot_list(what: &str, directory: Option<&FsPath>) -> String {

@@ -14,6 +14,7 @@ mod link;
 mod on_behalf;
 mod one_cluster;
 mod overload;
+mod pages;
 mod paths;
 mod session;
 mod spares;
