@@ -14,7 +14,7 @@ use gabion_client::{
 use gabion_protocol::access::Reach;
 use gabion_protocol::limits::{CHUNK_BYTES_DEFAULT, PACKET_BYTES};
 use gabion_protocol::locks::LockScope;
-use gabion_protocol::messages::master::{Actor, Edit, EditAction, Mutated};
+use gabion_protocol::messages::master::{Actor, Edit, EditAction, Mutated, Mutation};
 use gabion_protocol::output::note;
 use gabion_protocol::permissions::{AskedMode, NewMode};
 use gabion_protocol::process::write_time_us;
@@ -326,7 +326,12 @@ impl Context {
             return for_actors(Vec::from_iter(actor), sending).await;
         }
         let attempt = |clients: Clients| async move {
-            for_actors(Vec::from_iter(actor), clients.names.mutate(edit.clone(), Some(times))).await
+            let edit = edit.clone();
+            for_actors(
+                Vec::from_iter(actor),
+                clients.names.mutate(vec![Mutation { edit, times }]),
+            )
+            .await
         };
         let Some(write_back) = &self.write_back else {
             return self.locks.change(&[author], attempt).await;

@@ -192,7 +192,8 @@ impl GabionStore {
 
     /// Tidies up after a change that was made, and must not be reported as failed. No listing shows what stays.
     async fn remove_empty_parents(&self, removed: &FsPath) {
-        if let Err(error) = objects::remove_empty_parents(&self.client, &self.root, removed).await {
+        let conditions = ChangeOptions::default();
+        if let Err(error) = objects::remove_empty_parents(&self.client, &self.root, removed, &conditions).await {
             tracing::warn!(%removed, %error, "failed to remove empty parent directories");
         }
     }

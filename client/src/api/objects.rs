@@ -112,20 +112,12 @@ pub fn path_of(root: &FsPath, key: &str) -> Result<FsPath, Error> {
 }
 
 /// Removes the directories between the bucket `root` and the path `removed` that have become empty. Only those are
-/// removed that were created for an object, and have no marker, snapshots, settings or permissions of their own.
+/// removed that were created for an object, and have no marker, snapshots, settings or permissions of their own. Each removal has the
+/// `conditions`.
 ///
 /// # Errors
 /// Any error of reaching the masters ([`Error`]).
-pub async fn remove_empty_parents(client: &Client, root: &FsPath, removed: &FsPath) -> Result<(), Error> {
-    remove_empty_parents_if(client, root, removed, &ChangeOptions::default()).await
-}
-
-/// Does what [`remove_empty_parents`] does, and adds `conditions` to each removal.
-///
-/// # Errors
-/// Any error of reaching the masters ([`Error`]).
-#[doc(hidden)]
-pub async fn remove_empty_parents_if(
+pub async fn remove_empty_parents(
     client: &Client,
     root: &FsPath,
     removed: &FsPath,

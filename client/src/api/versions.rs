@@ -32,7 +32,7 @@ pub enum Governance {
 /// Returns when a version was created, in milliseconds since 1970. A file that predates versioning counts as having always existed,
 /// because programs can set its modification time at will.
 #[must_use]
-pub fn existed_since_ms(version: &Metadata) -> i64 {
+pub(crate) fn existed_since_ms(version: &Metadata) -> i64 {
     let numbered = version.version_info().filter(|info| info.number > 0);
     numbered.map_or(i64::MIN, |info| info.created_ms)
 }
@@ -100,23 +100,22 @@ impl At {
         self.change("delete a version of", path, action, options).await
     }
 
-    /// Removes the file at `path` if there is one, and returns the new delete marker.
+    /// Removes the file at `path` if there is one, and returns the new delete marker. Without `uses_trash`, a null version that the
+    /// marker replaces is deleted permanently.
     ///
     /// # Errors
     /// [`ErrorCode::InvalidArgument`] if `path` is not in a versioned directory.
-    pub async fn add_delete_marker(&self, path: &FsPath, options: ChangeOptions) -> Result<Metadata, Error> {
-        self.change("remove", path, EditAction::Version(VersionAction::AddMarker), options)
-            .await
-    }
-
-    /// As [`Self::add_delete_marker`], but a null version that the marker replaces is deleted permanently.
-    pub async fn add_delete_marker_without_trash(
+    pub async fn add_delete_marker(
         &self,
         path: &FsPath,
+        uses_trash: bool,
         options: ChangeOptions,
     ) -> Result<Metadata, Error> {
-        let action = EditAction::Version(VersionAction::AddMarkerWithoutTrash);
-        self.change("remove", path, action, options).await
+        let action = match uses_trash {
+            true => VersionAction::AddMarker,
+            false => VersionAction::AddMarkerWithoutTrash,
+        };
+        self.change("remove", path, EditAction::Version(action), options).await
     }
 
     /// Checks that the cluster's limit allows retaining a new version at `path` until `until_ms` milliseconds since 1970.

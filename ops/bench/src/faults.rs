@@ -58,13 +58,15 @@ impl<'a> Victim<'a> {
         // A server that does not run must not be left in maintenance.
         self.nodes.pid(&self.name)?;
         let maintain = AdminStateChange::Maintain { for_ms: MAINTENANCE_MS };
-        self.client.operator().set_admin_state(self.id, maintain).await?;
+        self.client.operator().set_admin_state(self.id, maintain, false).await?;
         self.nodes.kill(&self.name)
     }
 
     pub(crate) async fn end_maintenance(&self) -> Result<()> {
         let operator = self.client.operator();
-        operator.set_admin_state(self.id, AdminStateChange::Serve).await?;
+        operator
+            .set_admin_state(self.id, AdminStateChange::Serve, false)
+            .await?;
         Ok(())
     }
 

@@ -33,7 +33,7 @@ fn a_lost_file_holds_up_no_restart() {
     let upload = cluster.gabion().args(["upload", "--replicas=1", "-", "/file"]);
     upload.run_with(&vec![1; 3 << 20]).ok();
     let (operator, server) = (client(&cluster, "operator.key").operator(), cluster.number_of("c1"));
-    let maintain = || operator.set_admin_state(server, AdminStateChange::Maintain { for_ms: 600_000 });
+    let maintain = || operator.set_admin_state(server, AdminStateChange::Maintain { for_ms: 600_000 }, false);
     let refusal = cluster.runtime().block_on(maintain()).unwrap_err();
     assert!(refusal.report().contains("only readable"), "{refusal}");
 

@@ -11,7 +11,9 @@ use gabion_client::{
     AttributeChange, AttributeFilter, ChangeOptions, Client, CopyOptions, Error, ErrorCode, FsPath, Ino, Precondition,
     QuotaChange, QuotaLimits, TrashRef,
 };
-use gabion_protocol::messages::master::{Allocation, Computed, Edit, EditAction, FileTime, SpecialFile};
+use gabion_protocol::messages::master::{
+    Allocation, Computed, Edit, EditAction, FileTime, Mutation, MutationTimes, SpecialFile,
+};
 use gabion_protocol::permissions::Account;
 use gabion_tests::cluster::fs_path;
 use gabion_tests::load::connect;
@@ -53,18 +55,18 @@ async fn survey(client: &Client, top: &FsPath) -> BTreeMap<String, String> {
 }
 
 async fn edit(client: &Client, path: FsPath, action: EditAction, options: ChangeOptions) -> Result<(), Error> {
-    client
-        .mutate(
-            Edit {
-                base: Ino::ROOT,
-                path,
-                action,
-                options,
-            },
-            None,
-        )
-        .await
-        .map(drop)
+    let edit = Edit {
+        base: Ino::ROOT,
+        path,
+        action,
+        options,
+    };
+    let times = MutationTimes {
+        now: FileTime::from_ms(gabion_protocol::process::wall_ms()),
+        modified: None,
+        accessed: None,
+    };
+    client.mutate(vec![Mutation { edit, times }]).await.map(drop)
 }
 
 /// Tries `count` random changes below `top`. Many of them are refused, because their paths do not fit.

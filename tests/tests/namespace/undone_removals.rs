@@ -41,7 +41,7 @@ fn a_directory_comes_back_with_the_files_that_the_same_log_entry_has_removed() {
     });
     cluster.runtime().block_on(Box::pin(async {
         let client = connect(&cluster.access()).await;
-        client.mutate_all(removals.into()).await.unwrap();
+        client.mutate(removals.into()).await.unwrap();
     }));
     gabion(&cluster, "trash restore -r /d");
     assert_eq!(gabion(&cluster, "cat /d/f"), "text");

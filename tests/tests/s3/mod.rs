@@ -31,7 +31,7 @@ mod version_model;
 mod versions;
 
 use gabion_client::{At, AttributeFilter, AttributeUpdate, ChangeOptions, Client, Config, Ino, Settings};
-use gabion_protocol::messages::master::{Edit, EditAction, FileTime, MutationTimes};
+use gabion_protocol::messages::master::{Edit, EditAction, FileTime, Mutation, MutationTimes};
 use gabion_tests::Cluster;
 use gabion_tests::cluster::Borrowed;
 use gabion_tests::cluster::fs_path;
@@ -218,7 +218,12 @@ impl<'a> Attributes<'a> {
             action,
             options: ChangeOptions::default(),
         };
-        self.0.block_on(self.2.mutate(edit, times)).unwrap();
+        let times = times.unwrap_or_else(|| MutationTimes {
+            now: FileTime::from_ms(gabion_protocol::process::wall_ms()),
+            modified: None,
+            accessed: None,
+        });
+        self.0.block_on(self.2.mutate(vec![Mutation { edit, times }])).unwrap();
     }
 
     fn update(&self, path: &str, attributes: AttributeUpdate) {

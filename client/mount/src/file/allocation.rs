@@ -4,7 +4,7 @@
 //! extend a file that another client has shortened.
 
 use gabion_client::{ChangeOptions, Client, Error, ErrorCode, FsPath, Metadata};
-use gabion_protocol::messages::master::{Allocation, Edit, EditAction};
+use gabion_protocol::messages::master::{Allocation, Edit, EditAction, Mutation};
 
 use super::changes::Changes;
 
@@ -37,7 +37,8 @@ impl Changes {
             options: ChangeOptions::default(),
         };
         edit.options.attributes = self.attributes.clone();
-        let answer = client.mutate(edit, Some(self.times)).await?;
+        let times = self.times;
+        let answer = client.mutate(vec![Mutation { edit, times }]).await?;
         let message = "the masters' answer does not describe the file";
         answer.entry.ok_or_else(|| Error::new(ErrorCode::Protocol, message))
     }

@@ -73,7 +73,7 @@ impl Rename {
     }
 
     async fn attempt(&self, client: Client) -> Result<Mutated, Error> {
-        let mut answer = client.mutate_all(self.mutations.to_vec()).await?;
+        let mut answer = client.mutate(self.mutations.to_vec()).await?;
         if let Some(replaced) = self.replaced {
             // In doubt it is kept, which does no harm to a file that has another name.
             let found = client.at(replaced).stat(&FsPath::root(), AttributeFilter::None).await;

@@ -430,7 +430,7 @@ async fn retire(object: &Object, older: &Metadata, created_ms: i64) -> Outcome {
     object
         .bucket
         .names()
-        .add_delete_marker_without_trash(&object.path, change)
+        .add_delete_marker(&object.path, false, change)
         .await?;
     Ok(())
 }

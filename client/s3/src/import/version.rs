@@ -208,7 +208,7 @@ pub(super) async fn copy(
                 object
                     .bucket
                     .names()
-                    .add_delete_marker_without_trash(&object.path, change)
+                    .add_delete_marker(&object.path, false, change)
                     .await?,
             ),
             false => None,

@@ -132,10 +132,10 @@ async fn apply(request: &Verified, object: &Object, change: ChangeOptions) -> Re
             names.delete_version(path, id, Governance::Bypass, change).await?
         }
         Some(id) => names.delete_version(path, id, Governance::Respect, change).await?,
-        None if object.has_versions() => match request.gateway.removal {
-            Removal::ToTrash => names.add_delete_marker(path, change).await?,
-            Removal::ForGood => names.add_delete_marker_without_trash(path, change).await?,
-        },
+        None if object.has_versions() => {
+            let uses_trash = matches!(request.gateway.removal, Removal::ToTrash);
+            names.add_delete_marker(path, uses_trash, change).await?
+        }
         None if object.is_directory() => names.update(path, change).await?,
         None => return request.gateway.removal.apply(object, change).await.map(|()| None),
     };

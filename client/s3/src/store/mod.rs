@@ -199,7 +199,7 @@ impl Bucket {
 
     /// Removes the directories above `removed` that have become empty, unless another directory has taken the bucket's name.
     pub(crate) async fn remove_empty_parents(&self, removed: &FsPath) -> Result<(), Error> {
-        objects::remove_empty_parents_if(&self.client, &self.path, removed, &self.change(None, Vec::new())).await
+        objects::remove_empty_parents(&self.client, &self.path, removed, &self.change(None, Vec::new())).await
     }
 
     /// Returns the calls on names that follow no symlink.

@@ -23,39 +23,13 @@ impl Operator {
 
     /// Makes the chunkserver `server` drain the disk with the id `disk`: its replicas are made elsewhere, and then
     /// dropped. The chunkserver receives the order within seconds, and [`Self::disks`] shows when it has carried it
-    /// out.
+    /// out. With `force`, this also happens if the replicas have nowhere else to go. Without `drain`, the disk returns to service.
     ///
     /// # Errors
     /// `ErrorCode::NotFound` if no such disk was reported to this leader or it is out of service,
     /// `ErrorCode::TooFewServers` if the other chunkservers are too few for its replicas, `ErrorCode::WrongRole`
     /// without the key of an operator, and any error of reaching the masters ([`Error`]).
-    pub async fn drain_disk(&self, server: ServerId, disk: [u8; 16]) -> Result<(), Error> {
-        self.order_disk(server, disk, true, false).await
-    }
-
-    /// Drains a disk as [`Self::drain_disk`] does, also if its replicas have nowhere else to go.
-    ///
-    /// # Errors
-    /// As [`Self::drain_disk`], except `ErrorCode::TooFewServers`.
-    pub async fn force_drain_disk(&self, server: ServerId, disk: [u8; 16]) -> Result<(), Error> {
-        self.order_disk(server, disk, true, true).await
-    }
-
-    /// Takes a disk that was drained into service again.
-    ///
-    /// # Errors
-    /// As [`Self::drain_disk`], except `ErrorCode::TooFewServers`.
-    pub async fn return_disk(&self, server: ServerId, disk: [u8; 16]) -> Result<(), Error> {
-        self.order_disk(server, disk, false, false).await
-    }
-
-    pub(crate) async fn order_disk(
-        &self,
-        server: ServerId,
-        disk: [u8; 16],
-        drain: bool,
-        force: bool,
-    ) -> Result<(), Error> {
+    pub async fn drain_disk(&self, server: ServerId, disk: [u8; 16], drain: bool, force: bool) -> Result<(), Error> {
         let request = Admin::DrainDisk {
             server,
             disk,

@@ -41,7 +41,8 @@ impl Operator {
             .context(|| format!("cannot inspect chunkserver number {server}"))
     }
 
-    /// Changes the admin state of a chunkserver: in service, draining, in maintenance, or removed.
+    /// Changes the admin state of a chunkserver: in service, draining, in maintenance, or removed. With `force`, it is also
+    /// drained without a place for its replicas, or put into maintenance with the last readable replica of a chunk.
     ///
     /// # Errors
     /// What [`ServerPlan::allows`] refuses: `ErrorCode::TooFewServers` or `ErrorCode::NoSpace` for draining a server
@@ -50,25 +51,7 @@ impl Operator {
     /// `ErrorCode::NotFound` if there is no such chunkserver, `ErrorCode::StaleDirectory` if it was removed,
     /// `ErrorCode::InvalidArgument` if maintenance would last too long, `ErrorCode::WrongRole` without the key of an
     /// operator, and any error of reaching the masters ([`Error`]).
-    pub async fn set_admin_state(&self, server: ServerId, change: AdminStateChange) -> Result<(), Error> {
-        self.change_admin_state(server, change, false).await
-    }
-
-    /// Changes the admin state of a chunkserver as [`Self::set_admin_state`] does, also if it is drained without a
-    /// place for its replicas, or is put into maintenance with the last readable replica of a chunk.
-    ///
-    /// # Errors
-    /// As [`Self::set_admin_state`], except for these two reasons.
-    pub async fn force_admin_state(&self, server: ServerId, change: AdminStateChange) -> Result<(), Error> {
-        self.change_admin_state(server, change, true).await
-    }
-
-    pub(crate) async fn change_admin_state(
-        &self,
-        server: ServerId,
-        change: AdminStateChange,
-        force: bool,
-    ) -> Result<(), Error> {
+    pub async fn set_admin_state(&self, server: ServerId, change: AdminStateChange, force: bool) -> Result<(), Error> {
         let op = Op::SetCondition { server, change, force };
         let answer = self.state.masters.command(op).await;
         answer
@@ -86,23 +69,11 @@ impl Operator {
         unpack!(answer, Response::BalancePlan(plan) => *plan).context(|| "cannot read the rebalancing plan")
     }
 
-    /// Starts balance, which moves replicas from full chunkservers to emptier ones.
+    /// Starts or stops balance, which moves replicas from full chunkservers to emptier ones. A stop gives up the moves in progress.
     ///
     /// # Errors
     /// `ErrorCode::WrongRole` without the key of an operator, and any error of reaching the masters ([`Error`]).
-    pub async fn start_balance(&self) -> Result<(), Error> {
-        self.set_balance(true).await
-    }
-
-    /// Stops balance. Moves that are under way are given up.
-    ///
-    /// # Errors
-    /// As [`Self::start_balance`].
-    pub async fn stop_balance(&self) -> Result<(), Error> {
-        self.set_balance(false).await
-    }
-
-    pub(crate) async fn set_balance(&self, runs: bool) -> Result<(), Error> {
+    pub async fn set_balance(&self, runs: bool) -> Result<(), Error> {
         let answer = self.state.masters.command(Op::SetBalance { runs }).await;
         let verb = if runs { "start" } else { "stop" };
         answer.map(drop).context(|| format!("cannot {verb} rebalancing"))

@@ -137,7 +137,7 @@ impl Operator {
     }
 
     /// Mutes the finding `code` for `span`, or until it ends or gets worse: it does not count for the cluster's health
-    /// meanwhile.
+    /// meanwhile. A `span` of zero ends the mute.
     ///
     /// # Errors
     /// `ErrorCode::NotFound` if the cluster has no such finding; `ErrorCode::LimitExceeded` for more than 30 days; and
@@ -149,13 +149,5 @@ impl Operator {
         };
         let verb = if span.is_zero() { "unmute" } else { "mute" };
         self.request(request, &format!("cannot {verb} {code}")).await
-    }
-
-    /// Ends the mute of the finding `code`, if it has one.
-    ///
-    /// # Errors
-    /// As [`Self::events`].
-    pub async fn unmute(&self, code: &str) -> Result<(), Error> {
-        self.mute(code, Duration::ZERO).await
     }
 }

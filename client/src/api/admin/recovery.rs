@@ -128,32 +128,20 @@ impl Operator {
             .context(|| "cannot read the restore status")
     }
 
-    /// Returns a page of the files that lack a chunk, and the `after` of the next page, which is `None` after the last one. The
-    /// first page has an empty `after`.
-    ///
-    /// # Errors
-    /// [`ErrorCode::WrongRole`] without the key of an operator, and any error of reaching the masters ([`Error`]).
-    pub async fn missing_files(&self, after: Vec<u8>) -> Result<(Vec<MissingFile>, Option<Vec<u8>>), Error> {
-        let answer = self
-            .state
-            .masters
-            .admin(Admin::Restore(RestoreRequest::MissingFiles { after }))
-            .await;
-        unpack!(answer, Response::Recovery(RecoveryAnswer::Missing { files, next }) => (files, next))
-            .context(|| "cannot list the files with missing chunks")
-    }
-
     /// Returns every path of the files that lack a chunk, sorted. That includes hard links, snapshots and the trash. A chunk counts
     /// as missing once the chunkservers with its intact replicas are lost.
     ///
     /// # Errors
-    /// As [`Self::missing_files`].
+    /// [`ErrorCode::WrongRole`] without the key of an operator, and any error of reaching the masters ([`Error`]).
     pub async fn all_missing_files(&self) -> Result<Vec<MissingFile>, Error> {
         let (mut all, mut after) = (BTreeMap::<_, u64>::new(), Some(Vec::new()));
         while let Some(cursor) = after {
-            let page;
-            (page, after) = self.missing_files(cursor).await?;
-            for file in page {
+            let request = Admin::Restore(RestoreRequest::MissingFiles { after: cursor });
+            let answer = self.state.masters.admin(request).await;
+            let page = unpack!(answer, Response::Recovery(RecoveryAnswer::Missing { files, next }) => (files, next));
+            let (files, next) = page.context(|| "cannot list the files with missing chunks")?;
+            after = next;
+            for file in files {
                 *all.entry((file.path, file.is_in_trash)).or_default() += file.missing_bytes;
             }
         }

@@ -1,4 +1,4 @@
-//! The calls that `gabion admin salvage` consists of. They are no part of the stable API.
+//! The calls that `gabion admin salvage` consists of.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,6 @@ use crate::{Error, Operator};
 /// The pause before a chunkserver that cannot be reached is asked again.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
-#[doc(hidden)]
 impl Operator {
     /// Returns about `limit` records of the replicas on `server`, as [`data::Request::ListReplicas`] describes. A server
     /// that cannot be reached is waited for as long as [`crate::Config::wait`] says.
@@ -78,7 +77,7 @@ impl Operator {
     /// # Errors
     /// [`ErrorCode::Exists`] if a path is taken, [`ErrorCode::Conflict`] if a chunk cannot be adopted,
     /// [`ErrorCode::WrongRole`] without an operator's key, and any error of reaching the masters ([`Error`]).
-    pub async fn salvage(&self, steps: Vec<SalvageStep>) -> Result<(), Error> {
+    pub(crate) async fn salvage(&self, steps: Vec<SalvageStep>) -> Result<(), Error> {
         self.state.masters.command(Op::Salvage(steps)).await?;
         Ok(())
     }

@@ -1,10 +1,10 @@
 //! Quotas: how much a directory and everything below it may hold.
 
 use gabion_protocol::FsPath;
-use gabion_protocol::messages::master::{Op, Query, QuotaChange, QuotaReport, Response};
+use gabion_protocol::messages::master::{Op, QuotaChange, QuotaReport, Response};
 
 use crate::base::error::{Context as _, unpack};
-use crate::{Client, Error};
+use crate::{Client, Error, Ino};
 
 impl Client {
     /// Sets or removes the quota of a directory. What the directory holds already stays, even if that is more than the
@@ -30,10 +30,6 @@ impl Client {
     /// `ErrorCode::NotFound` or `ErrorCode::NotDirectory` if `directory` is none, `ErrorCode::ReadOnly` in a snapshot,
     /// and any error of reaching the masters ([`Error`]).
     pub async fn quota(&self, directory: &FsPath) -> Result<QuotaReport, Error> {
-        let query = Query::Quota {
-            path: directory.clone(),
-        };
-        let answer = self.state.masters.query(query).await;
-        unpack!(answer, Response::Quota(report) => report).context(|| format!("cannot read the quota of {directory}"))
+        self.at(Ino::ROOT).quota(directory).await
     }
 }

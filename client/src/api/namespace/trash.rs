@@ -103,8 +103,7 @@ impl Client {
     }
 
     /// Returns the mode and the attributes of the directory that was at `path` at the time `at_ms`, if the masters know them.
-    #[doc(hidden)]
-    pub async fn former_directory(
+    pub(crate) async fn former_directory(
         &self,
         path: &FsPath,
         kept_in: crate::KeptIn,

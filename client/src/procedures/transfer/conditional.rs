@@ -59,7 +59,7 @@ impl<'a> Current<'a> {
                 None => self.client.at(Ino::ROOT).update(self.path, options).await.map(drop),
                 exact => {
                     let change = mutation(self.path, EditAction::Update, options, exact);
-                    self.client.mutate_all(vec![change]).await.map(drop)
+                    self.client.mutate(vec![change]).await.map(drop)
                 }
             };
             match changed {

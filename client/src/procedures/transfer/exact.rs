@@ -53,7 +53,7 @@ async fn replace_remote(client: &Client, path: &FsPath, step: &Step, action: Edi
         mutation.edit.options.no_symlinks = true;
         mutation
     });
-    client.mutate_all(mutations.collect()).await.map(drop)
+    client.mutate(mutations.collect()).await.map(drop)
 }
 
 /// Returns the change of `path` that also sets its modification time, if that is given.

@@ -49,7 +49,7 @@ pub(super) async fn run() {
             .map(|error| error.to_string());
         tracing::info!(?request, error, "a request for upkeep ended");
     }
-    let returned = operator.set_admin_state(server, AdminStateChange::Serve).await;
+    let returned = operator.set_admin_state(server, AdminStateChange::Serve, false).await;
     // With a new disk, the server may have given up that number.
     if faults::damage::damaged_server() != Some(cluster::host("c1")) {
         returned.expect("the faults have ended");
@@ -70,9 +70,9 @@ impl Request {
                 operator.decode(&directory).await.map(drop)
             }
             Self::Scrub => operator.start_scrub(&[]).await.map(drop),
-            Self::StartBalance => operator.start_balance().await,
-            Self::StopBalance => operator.stop_balance().await,
-            Self::SetState(change) => operator.set_admin_state(server, change).await,
+            Self::StartBalance => operator.set_balance(true).await,
+            Self::StopBalance => operator.set_balance(false).await,
+            Self::SetState(change) => operator.set_admin_state(server, change, false).await,
         }
     }
 }

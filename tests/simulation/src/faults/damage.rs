@@ -75,7 +75,7 @@ async fn remove_former_numbers(server: Host) {
         former.retain(|known| known.info.name == server.to_string() && known.info.server < current);
         let Some(oldest) = former.first() else { return };
         if let Err(error) = operator
-            .set_admin_state(oldest.info.server, AdminStateChange::Remove)
+            .set_admin_state(oldest.info.server, AdminStateChange::Remove, false)
             .await
         {
             tracing::info!(%error, "a former number cannot be removed yet");

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use gabion_client::{
     ChangeOptions, Channel, ChannelOptions, Client, CreateOptions, Error, FsPath, Ino, Leases, Metadata, Role,
 };
-use gabion_protocol::messages::master::{Edit, EditAction, FileTime, MutationTimes};
+use gabion_protocol::messages::master::{Edit, EditAction, FileTime, Mutation, MutationTimes};
 use parking_lot::Mutex;
 
 use super::rounds::{Round, repeat};
@@ -151,7 +151,7 @@ async fn link(client: &Client, file: &FsPath, name: &FsPath) -> Result<(), Error
         modified: None,
         accessed: None,
     };
-    client.mutate(edit, Some(times)).await.map(drop)
+    client.mutate(vec![Mutation { edit, times }]).await.map(drop)
 }
 
 /// Resolves `names` one by one, because a lease covers one directory.

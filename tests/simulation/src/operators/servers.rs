@@ -36,7 +36,7 @@ pub(super) async fn replace() {
             AdminState::Draining => AdminStateChange::Remove,
             AdminState::Removing => continue,
         };
-        match operator.set_admin_state(server.info.server, change).await {
+        match operator.set_admin_state(server.info.server, change, false).await {
             Ok(()) if change == AdminStateChange::Remove => cluster::retire(old),
             Ok(()) => {}
             Err(error) => tracing::info!(%error, "a chunkserver cannot be removed yet"),

@@ -180,10 +180,7 @@ async fn switch(context: &Context, (what, runs): (&str, bool), apply: bool, now:
     if !apply {
         return context.not_applied();
     }
-    match runs {
-        true => context.operator.start_balance().await?,
-        false => context.operator.stop_balance().await?,
-    }
+    context.operator.set_balance(runs).await?;
     context.say("done; check the status with `gabion admin balance plan`");
     Ok(())
 }

@@ -213,12 +213,11 @@ pub(crate) async fn drain(context: &Context, arguments: DiskDrain) -> Result<(),
         // If another master leads by now, it does not know the order.
         if asked.is_none_or(|at| at.elapsed() > ASK_AGAIN) {
             let (operator, server) = (&context.operator, server.server);
-            let answer = match (arguments.cancel, arguments.force) {
-                (true, _) => operator.return_disk(server, number).await,
-                (false, true) => operator.force_drain_disk(server, number).await,
-                (false, false) => operator.drain_disk(server, number).await,
-            };
-            match answer {
+            let drain = !arguments.cancel;
+            match operator
+                .drain_disk(server, number, drain, drain && arguments.force)
+                .await
+            {
                 Err(error) if asked.is_none() || error.code() != ErrorCode::NotFound => return Err(error.into()),
                 _ => asked = Some(Instant::now()),
             }

@@ -254,10 +254,7 @@ impl Change {
         }
         let server = plan.server.info.server;
         let operator = &context.operator;
-        match self.force {
-            true => operator.force_admin_state(server, self.change).await?,
-            false => operator.set_admin_state(server, self.change).await?,
-        }
+        operator.set_admin_state(server, self.change, self.force).await?;
         context.say(done);
         Ok(())
     }

@@ -68,7 +68,7 @@ async fn mute(context: &Context, muting: Muting) -> Result<(), Failure> {
             context.say(&format!("muted {} for {span}, or until it gets worse", check.code));
         }
         Muting::Unmute { check } => {
-            operator.unmute(check.code).await?;
+            operator.mute(check.code, Duration::ZERO).await?;
             context.say(&format!("unmuted {}", check.code));
         }
     }

@@ -94,7 +94,7 @@ impl<'a> Servers<'a> {
         if own.condition == AdminState::InService && !self.release.observe {
             self.remember(&own.info.name).await?;
             let change = AdminStateChange::Maintain { for_ms: MAINTENANCE_MS };
-            self.operator.set_admin_state(own.info.server, change).await?;
+            self.operator.set_admin_state(own.info.server, change, false).await?;
         }
         Ok(())
     }
@@ -127,7 +127,7 @@ impl<'a> Servers<'a> {
                 };
             }
             self.operator
-                .set_admin_state(server.info.server, AdminStateChange::Serve)
+                .set_admin_state(server.info.server, AdminStateChange::Serve, false)
                 .await?;
         }
         self.remember("").await

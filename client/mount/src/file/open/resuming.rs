@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use gabion_client::{ChangeOptions, FsPath, Metadata};
-use gabion_protocol::messages::master::{Edit, EditAction};
+use gabion_protocol::messages::master::{Edit, EditAction, Mutation};
 
 use super::{OpenFile, OpenFiles};
 use crate::context::Context;
 use crate::file::view::View;
 use crate::lifecycle::journal::format::ParkedFile;
+use crate::posix::attributes::Update;
 use crate::posix::errors::{Errno, Result};
 use crate::posix::nodes::Node;
 
@@ -71,14 +72,14 @@ impl OpenFile {
     /// Does what [`Self::keep`] does, and renews the file immediately. Frequent restarts would otherwise postpone that for ever.
     pub(crate) fn resume_keeping(self: &Arc<Self>) {
         self.keep();
-        let renewal = Edit {
+        let edit = Edit {
             base: self.place.base,
             path: FsPath::root(),
             action: EditAction::KeepOpen,
             options: ChangeOptions::default(),
         };
-        let file = Arc::clone(self);
+        let (file, (_, times)) = (Arc::clone(self), Update::default().stamp());
         // The regular renewals report a failure that persists.
-        tokio::spawn(async move { file.context.client.mutate(renewal, None).await });
+        tokio::spawn(async move { file.context.client.mutate(vec![Mutation { edit, times }]).await });
     }
 }

@@ -58,7 +58,7 @@ pub(super) async fn run(cluster: &mut Cluster, figures: &mut Figures) -> Result<
     let drain = async {
         operator.servers().await?;
         operator.estimate_server_plan(large).await?;
-        operator.set_admin_state(large, AdminStateChange::Drain).await
+        operator.set_admin_state(large, AdminStateChange::Drain, false).await
     };
     let (drained, seconds) = timed(drain).await;
     figures.add_at_most("seconds to begin its drain", seconds, ANSWER_SECONDS);
@@ -68,7 +68,7 @@ pub(super) async fn run(cluster: &mut Cluster, figures: &mut Figures) -> Result<
         figures.add("seconds until its first replica is copied", first);
     }
     // Rebalancing waits for repair.
-    operator.set_admin_state(large, AdminStateChange::Serve).await?;
+    operator.set_admin_state(large, AdminStateChange::Serve, false).await?;
     add_servers(cluster, figures).await
 }
 

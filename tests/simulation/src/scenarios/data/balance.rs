@@ -49,12 +49,12 @@ pub(super) async fn an_empty_server_fills_up_despite_failovers_and_a_stop() {
     assert!(plan().await.moves.iter().any(|moves| moves.to == id));
     let start_moving = async || {
         limit_bandwidth(Some(500_000));
-        operator().start_balance().await.expect("the masters answer");
+        operator().set_balance(true).await.expect("the masters answer");
         await_plan("replicas are moving", |plan| plan.moving > 0).await;
     };
 
     start_moving().await;
-    operator().stop_balance().await.expect("the masters answer");
+    operator().set_balance(false).await.expect("the masters answer");
     await_plan("the moves in progress end", |plan| plan.moving == 0).await;
     cluster::start(crash_leader().await);
     await_exact_replicas().await;
@@ -107,7 +107,7 @@ pub(super) async fn replicas_move_between_disks_only_while_rebalancing_runs() {
     disk::set_faults(second, disk::Faults::default());
     sleep(SEVERAL_ROUNDS).await;
     assert_eq!(on_second(), 0, "rebalancing is stopped");
-    operator().start_balance().await.expect("the masters answer");
+    operator().set_balance(true).await.expect("the masters answer");
     run::until("a replica moves", SEVERAL_ROUNDS, async || on_second() > 0).await;
     assert_intact(&files).await;
 }

@@ -51,7 +51,7 @@ async fn set_policy(directory: &str, policy: StoragePolicy) {
 }
 
 async fn start_moves() {
-    operator().start_balance().await.expect("the masters answer");
+    operator().set_balance(true).await.expect("the masters answer");
 }
 
 /// Returns how many replicas of `chunks` the running chunkservers have in `class`.

@@ -184,7 +184,7 @@ pub(super) async fn maintenance_holds_repair_back_until_it_expires() {
     let (id, before) = (server_state(c1).await.info.server, Rows::read().await.chunks);
     let maintain = async |for_ms| {
         operator()
-            .set_admin_state(id, AdminStateChange::Maintain { for_ms })
+            .set_admin_state(id, AdminStateChange::Maintain { for_ms }, false)
             .await
     };
     begin_maintenance(&[c2, c3]).await;

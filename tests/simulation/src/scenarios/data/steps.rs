@@ -50,7 +50,7 @@ pub(crate) async fn form_from<const CHUNKSERVERS: usize>(mut shape: Shape, setti
     // The scenarios decide where replicas are stored.
     cluster::admin()
         .operator()
-        .stop_balance()
+        .set_balance(false)
         .await
         .expect("the masters answer");
     replicas::audit();
@@ -74,7 +74,7 @@ async fn set_admin_state(servers: &[Host], change: AdminStateChange) {
         .into_iter()
         .filter(|(_, host)| servers.contains(host))
     {
-        let changed = cluster::admin().operator().force_admin_state(id, change).await;
+        let changed = cluster::admin().operator().set_admin_state(id, change, true).await;
         changed.expect("the masters answer");
     }
 }
@@ -179,7 +179,7 @@ pub(super) async fn await_health(server: Host, health: Health) {
 
 /// Removes a chunkserver without force, and waits until its row is gone.
 pub(super) async fn remove_server(id: ServerId) {
-    let removed = operator().set_admin_state(id, AdminStateChange::Remove).await;
+    let removed = operator().set_admin_state(id, AdminStateChange::Remove, false).await;
     removed.expect("no chunk needs the server");
     await_rows("the server's row is gone", |rows| !rows.hosts.contains_key(&id)).await;
 }

@@ -48,7 +48,7 @@ pub(super) async fn chains_avoid_a_broken_link_between_two_chunkservers() {
     );
     cluster::admin()
         .operator()
-        .force_admin_state(spare, change)
+        .set_admin_state(spare, change, true)
         .await
         .expect("the masters answer");
     site.upload(0, || cut(cluster::host("c1"), &[cluster::host("c2")]))

@@ -43,7 +43,7 @@ async fn await_serving(server: Host) -> ServerId {
 async fn remove(number: ServerId) -> Result<(), Error> {
     cluster::admin()
         .operator()
-        .set_admin_state(number, AdminStateChange::Remove)
+        .set_admin_state(number, AdminStateChange::Remove, false)
         .await
 }
 

@@ -224,7 +224,7 @@ async fn upload(client: &Client, file: &str) -> Option<Uploaded> {
     let is_stored = must(async || is_accepted(put(client, &path, &content).await, ErrorCode::QuotaExceeded)).await;
     let was_removed = is_stored && one_in(3);
     if was_removed {
-        match insist(async || names.add_delete_marker(&path, options()).await).await {
+        match insist(async || names.add_delete_marker(&path, true, options()).await).await {
             Ok(marker) => {
                 let id = marker.version_info().expect("a marker is a version").id();
                 must(async || names.delete_version(&path, id, Governance::Respect, options()).await).await;
