@@ -17,7 +17,7 @@ use object_store::path::Path;
 use object_store::{
     CopyMode, CopyOptions, Error, Extensions, GetOptions, GetRange, GetResult, GetResultPayload, ListResult,
     MultipartUpload, ObjectMeta, ObjectStore, PutMode, PutMultipartOptions, PutOptions, PutPayload, PutResult,
-    RenameOptions, RenameTargetMode, Result, UpdateVersion, coalesce_ranges,
+    RenameOptions, RenameTargetMode, Result, UpdateVersion,
 };
 
 use crate::upload::{self, Upload};
@@ -25,10 +25,6 @@ use crate::{convert, listing};
 
 /// Objects that one call deletes at the same time: half of the commands that a session may have under way.
 const DELETES_AT_ONCE: usize = 32;
-
-/// Ranges that are at most so many bytes apart are read as one. Chunkservers read and verify blocks of this size anyway,
-/// and a request costs too little to justify the megabyte that is usual for S3.
-const GAP_BYTES_MAX: u64 = 64 << 10;
 
 /// A directory of a cluster as an object store. It is cheap to clone.
 ///
@@ -292,8 +288,7 @@ impl ObjectStore for GabionStore {
             .map(within)
             .collect::<Result<_, _>>()
             .map_err(convert::generic)?;
-        let read = |range: Range<u64>| reader.read_at(range.start, range.end - range.start);
-        let bytes = coalesce_ranges(&ranges, read, GAP_BYTES_MAX).await;
+        let bytes = reader.read_ranges(&ranges).await;
         bytes.map_err(|error| convert::error(location, error))
     }
 
