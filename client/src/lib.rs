@@ -100,7 +100,9 @@ pub mod terminal;
 #[cfg(test)]
 mod tests;
 
-pub use api::admin::{Operator, ScrubStarted, StoredExtent};
+#[doc(hidden)]
+pub use api::admin::StoredExtent;
+pub use api::admin::{Operator, ScrubStarted};
 #[doc(hidden)]
 pub use api::buffered;
 pub use api::builder::ClientBuilder;
@@ -125,7 +127,9 @@ pub use connections::masters::on_behalf_of;
 #[doc(hidden)]
 pub use connections::masters::verbatim;
 pub use data::disk_cache::DiskCache;
-pub use data::read::{CachedFile, DownloadOptions, FilePart, FileReader, FileStream, ResumedDownload};
+#[doc(hidden)]
+pub use data::read::CachedFile;
+pub use data::read::{DownloadOptions, FilePart, FileReader, FileStream, ResumedDownload};
 #[doc(hidden)]
 pub use data::write::QueuedChange;
 pub use data::write::{Appender, CreateOptions, FileWriter, RangeWrite, ResumedUpload, WriteStream};

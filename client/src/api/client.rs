@@ -116,6 +116,7 @@ impl Client {
     /// Tells the leader about the bad network paths that this client has just found, so that later programs on this machine
     /// avoid them. A client does this in the background, so call it only before a short-lived program exits. It returns
     /// immediately if there is nothing to report.
+    #[doc(hidden)]
     pub async fn report_network_faults(&self) {
         Box::pin(self.state.masters.flush_paths(&self.state.servers.paths)).await;
     }
@@ -167,6 +168,7 @@ impl Client {
     /// Returns name and address of a chunkserver for messages, such as `c1 127.0.0.1:7101`, or its number if this
     /// client has not been told about it.
     #[must_use]
+    #[doc(hidden)]
     pub fn server_label(&self, server: ServerId) -> String {
         self.state.servers.label(server)
     }

@@ -59,6 +59,7 @@ impl Client {
 
     /// Returns `range` of a small file from the disk cache, without a request, or `None` if it is not there. The caller must know that
     /// the file is unchanged, and that its key may still read it.
+    #[doc(hidden)]
     pub async fn read_cached(&self, file: CachedFile, range: Range<u64>) -> Option<Bytes> {
         file.read(&self.state, range).await
     }

@@ -14,6 +14,7 @@ impl Client {
     ///
     /// # Errors
     /// Any error of reaching the masters ([`Error`]).
+    #[doc(hidden)]
     pub async fn is_encrypted_at_rest(&self) -> Result<bool, Error> {
         let answer = self
             .state

@@ -161,6 +161,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::locate`].
+    #[doc(hidden)]
     pub async fn locate_stored(&self, path: &FsPath) -> Result<(Entry, Vec<StoredExtent>), Error> {
         let (entry, extents) = self.locate(path).await?;
         let (mut stored, mut extents) = (Vec::new(), extents.into_iter().peekable());

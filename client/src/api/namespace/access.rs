@@ -15,6 +15,7 @@ impl Client {
     /// # Errors
     /// [`ErrorCode::WrongRole`] if the person has no grant or is revoked, [`ErrorCode::InvalidArgument`] if the connection does not
     /// use TLS or the name is not valid, and any error of reaching the masters ([`Error`]).
+    #[doc(hidden)]
     pub async fn sign_in(&self, person: &str, groups: Option<Vec<String>>) -> Result<KeyFile, Error> {
         let request = SignIn {
             person: person.to_owned(),

@@ -254,6 +254,7 @@ impl At {
     }
 
     /// Deletes a temporary file as [`Self::delete`] does, or moves it to the trash if the key may not bypass that.
+    #[doc(hidden)]
     pub async fn discard(&self, path: &FsPath, options: ChangeOptions) -> Result<(), Error> {
         match self.delete(path, options.clone()).await {
             Err(error) if error.code() == ErrorCode::WrongRole => self.move_to_trash(path, options).await,

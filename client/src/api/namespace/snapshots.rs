@@ -133,6 +133,7 @@ impl Client {
     ///
     /// # Errors
     /// Any error of reaching the masters.
+    #[doc(hidden)]
     pub async fn displaced_schedules(&self) -> Result<Vec<Displacement>, Error> {
         let answer = self.state.masters.ask(about(SnapshotQuery::Displaced)).await;
         unpack!(answer, Response::AboutSnapshots(SnapshotAnswer::Displaced(found)) => found)

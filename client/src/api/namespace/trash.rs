@@ -68,6 +68,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Client::move_all_to_trash`].
+    #[doc(hidden)]
     pub async fn discard_all(&self, path: &FsPath) -> Result<(), Error> {
         match self.delete_all(path).await {
             Err(error) if error.code() == ErrorCode::WrongRole => self.move_all_to_trash(path).await.map(drop),
@@ -146,6 +147,7 @@ impl Client {
     ///
     /// # Errors
     /// Any error of reaching the masters ([`Error`]).
+    #[doc(hidden)]
     pub async fn trash_losses(&self, path: &FsPath) -> Result<Vec<TrashLoss>, Error> {
         let mut losses = self.trash_summary().await?.given_up;
         losses.retain(|loss| path.holds(&loss.directory) || loss.directory.holds(path));

@@ -54,6 +54,7 @@ impl FileReader {
     /// Returns where the disk cache keeps this file once it has been read. Returns `None` unless there is a cache, and the file is one
     /// whole chunk of at most 1 MiB that has been located.
     #[must_use]
+    #[doc(hidden)]
     pub fn as_cached(&self) -> Option<CachedFile> {
         self.0.client.disk_cache.as_ref()?;
         let (entry, extent) = (&self.0.entry, self.0.map.lock().at(0)?);
@@ -77,6 +78,7 @@ impl FileReader {
     /// Makes this reader and its clones store all that they read in the disk cache, even if that displaces other data. Reads then wait
     /// for the cache, and fail if it does.
     #[must_use]
+    #[doc(hidden)]
     pub fn warming_disk_cache(self) -> Self {
         *self.0.cache_use.lock() = CacheUse::Warm;
         self
@@ -86,6 +88,7 @@ impl FileReader {
     ///
     /// # Errors
     /// As [`Self::all_extents`] and [`DiskCache::used_bytes`].
+    #[doc(hidden)]
     pub async fn cached_bytes(&self) -> Result<u64, Error> {
         let (entry, extents) = self.all_extents().await?;
         let mut missing = 0;

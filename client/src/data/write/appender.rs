@@ -70,6 +70,7 @@ impl Appender {
     /// Waits for the outcome of an append that was in flight when the future of another call was dropped. After that,
     /// [`Self::appended`] is all that is in the file, unless the outcome remains unknown
     /// ([`Self::has_in_doubt_bytes`]).
+    #[doc(hidden)]
     pub async fn wait_pending(&mut self) {
         // The error matters only to the call that was dropped.
         let _ = self.writer.appended.wait_pending_answer().await;
