@@ -46,26 +46,27 @@ impl Serialize for Extended<'_> {
         let age = Some(&found.age).filter(|age| **age != Age::default());
         let directory_use = Some(&found.directory_use).filter(|reason| **reason != DirectoryUse::default());
         // All masters must store the same bytes for a reply, so the order is part of the format.
-        let values: [(Computed, Option<Vec<u8>>); 11] = [
-            (Computed::PathRevisions, numbers(&found.path_revisions)),
-            (Computed::EntriesStamp, numbers(found.entries_stamp.as_slice())),
-            (Computed::HoleBytes, numbers(holes.as_slice())),
-            (Computed::Posix, found.posix.as_ref().map(encode)),
-            (Computed::Revision, found.revision.as_ref().map(encode)),
-            (Computed::Versions, found.versions.as_ref().map(encode)),
-            (Computed::UserAttributes, found.omits_user_attributes.then(Vec::new)),
-            (Computed::PastAccess, found.past.as_ref().map(encode)),
-            (Computed::Age, age.map(encode)),
-            (Computed::DirectoryUse, directory_use.map(encode)),
-            (Computed::Settings, found.settings.as_ref().map(encode)),
-        ];
-        let computed = values
-            .iter()
-            .filter_map(|(field, value)| Some((name_of(*field), value.as_ref()?)));
+        let mut values = Vec::new();
+        let mut add = |field, value: Option<Vec<u8>>| {
+            if let Some(value) = value {
+                values.push((name_of(field), value));
+            }
+        };
+        add(Computed::PathRevisions, numbers(&found.path_revisions));
+        add(Computed::EntriesStamp, numbers(found.entries_stamp.as_slice()));
+        add(Computed::HoleBytes, numbers(holes.as_slice()));
+        add(Computed::Posix, found.posix.as_ref().map(encode));
+        add(Computed::Revision, found.revision.as_ref().map(encode));
+        add(Computed::Versions, found.versions.as_ref().map(encode));
+        add(Computed::UserAttributes, found.omits_user_attributes.then(Vec::new));
+        add(Computed::PastAccess, found.past.as_ref().map(encode));
+        add(Computed::Age, age.map(encode));
+        add(Computed::DirectoryUse, directory_use.map(encode));
+        add(Computed::Settings, found.settings.as_ref().map(encode));
+        let computed = values.iter().map(|(name, value)| (*name, value));
         let stored = found.attributes.extended.iter();
-        let all = computed.chain(stored.map(|(name, value)| (name.as_str(), value)));
-        let mut list = serializer.serialize_seq(Some(all.clone().count()))?;
-        for attribute in all {
+        let mut list = serializer.serialize_seq(Some(values.len() + found.attributes.extended.len()))?;
+        for attribute in computed.chain(stored.map(|(name, value)| (name.as_str(), value))) {
             list.serialize_element(&attribute)?;
         }
         list.end()
