@@ -1,7 +1,5 @@
 //! Reads of single rows that commands and queries share.
 
-use std::collections::BTreeMap;
-
 use gabion_protocol::access::Right;
 use gabion_protocol::ids::{Ino, StateTime};
 use gabion_protocol::limits::{CHUNK_BYTES_MAX, DEPTH_MAX, LIST_PAGE_MAX};
@@ -148,9 +146,9 @@ pub fn path_of(rows: &dyn Rows, ino: Ino) -> Result<Option<String>, RowsError> {
     Ok((top == Ino::ROOT).then_some(path))
 }
 
-/// Returns the live inodes in the ranges where `inos` lie close together. Files that were made together have such numbers, and one
-/// scan over them costs much less than a search for each.
-pub(crate) fn neighbouring_inodes(rows: &dyn Rows, mut inos: Vec<Ino>) -> Result<BTreeMap<Ino, Inode>, RowsError> {
+/// Returns the encoded live inodes in the ranges where `inos` lie close together, in the order of their numbers. Files that were
+/// created together have such numbers, and one scan over them costs much less than a search for each.
+pub(crate) fn neighbouring_inodes(rows: &dyn Rows, mut inos: Vec<Ino>) -> Result<Vec<(Ino, Vec<u8>)>, RowsError> {
     /// Largest difference between numbers that count as close: the inodes between them are read in vain.
     const GAP_MAX: u64 = 3;
     /// Fewest inodes for which it pays to begin a scan.
@@ -160,9 +158,11 @@ pub(crate) fn neighbouring_inodes(rows: &dyn Rows, mut inos: Vec<Ino>) -> Result
     let runs = inos.chunk_by(|one, next| next.0 - one.0 <= GAP_MAX);
     for run in runs.filter(|run| run.len() >= RUN_MIN) {
         let (from, to) = (InodeKey(run[0]).encode(), key::after(&InodeKey(run[run.len() - 1])));
-        found.extend(key::scan::<InodeKey>(rows, &from, &to, usize::MAX)?);
+        for (row, value) in rows.scan(&from, &to, usize::MAX)? {
+            found.push((key::decode::<InodeKey>(&row)?.0, value));
+        }
     }
-    Ok(found.into_iter().map(|(InodeKey(ino), inode)| (ino, inode)).collect())
+    Ok(found)
 }
 
 /// Returns the entry for a live inode under the name `name`, as clients get it.

@@ -32,8 +32,8 @@ use crate::namespace::snapshots::{self, ResolvedEntry};
 use crate::namespace::symlinks::{self, FinalSymlink, PathEnd};
 use crate::namespace::{quotas, trash};
 use crate::store::key::{
-    self, Chunk, ChunkKey, CountersKey, DentryKey, Extent, ExtentKey, INO_FIRST, InodeKey, Key, ReclaimKey, ReplyKey,
-    Revision, Total, TotalKey, TrashRecord, TrashTerms, TrashTermsKey,
+    self, Chunk, ChunkKey, CountersKey, DentryKey, Extent, ExtentKey, INO_FIRST, Inode, InodeKey, Key, ReclaimKey,
+    ReplyKey, Revision, Total, TotalKey, TrashRecord, TrashTerms, TrashTermsKey, Value as _,
 };
 use crate::store::reply::Refusal;
 use crate::store::rows::{Rows, RowsError};
@@ -160,18 +160,20 @@ fn children(rows: &dyn Rows, path: &FsPath, after: Option<&str>, limit: u32) -> 
     let more = key::cut(&mut names, limit);
     let mut entries = Vec::with_capacity(names.len());
     let live = names.iter().filter(|_| at.is_none()).map(|(_, dentry)| dentry.ino);
-    let mut scanned = history::lookup::neighbouring_inodes(rows, live.collect())?;
+    let scanned = history::lookup::neighbouring_inodes(rows, live.collect())?;
     for (DentryKey { name, .. }, key::Dentry { ino, .. }) in names {
-        let place = match scanned.remove(&ino) {
-            Some(inode) => Place {
-                ino,
-                inode,
-                at,
-                is_bare: false,
-            },
-            None => Place::read(rows, ino, at)?,
+        let mut inode = match scanned.binary_search_by_key(&ino, |(ino, _)| *ino) {
+            Ok(found) => Inode::decode(&scanned[found].1).map_err(|why| key::corrupt(&InodeKey(ino).encode(), why))?,
+            Err(_) => history::require(rows, &InodeKey(ino), at)?,
         };
-        let place = place.named(directory, &name);
+        inode.prefer_name(directory, &name);
+        let is_bare = false;
+        let place = Place {
+            ino,
+            inode,
+            at,
+            is_bare,
+        };
         entries.push((name, place));
     }
     Ok((entries, more))
