@@ -160,5 +160,4 @@ pub use policy::time_split::TimeSplit;
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/use/library.md")]
 #[doc = include_str!("../README.md")]
-#[doc = include_str!("../../tests/tests/releases/programs/client-examples.md")]
 struct Manual;

@@ -18,5 +18,4 @@ pub use store::GabionStore;
 /// Compiles the examples of the manual as documentation tests of this crate.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/use/object-store.md")]
-#[doc = include_str!("../../../tests/tests/releases/programs/object-store-examples.md")]
 struct Manual;

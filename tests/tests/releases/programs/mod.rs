@@ -10,11 +10,12 @@
 //! | `master.toml`, `chunkserver.toml` | every setting, with another value than its default | [`settings`] |
 //! | `*-defaults.toml` | what a file with nothing but the necessary came to | [`settings`] |
 //! | `names.md` | the identifiers in the manual | `project::identifiers` |
-//! | `*-examples.md` | the Rust examples in the manual | the documentation tests of their crates |
+//! | `examples/*.rs` | the Rust examples in the manual | [`examples`] |
 //! | `sessions/*.txt` | what a user did with a cluster, with exit codes, HTTP routes and the fields of JSON documents | [`session`] |
 //!
 //! Change a line only for a break that the upgrade notes name. When you release, add what the release has brought.
 
+mod examples;
 mod flags;
 mod metrics;
 mod session;

@@ -1,8 +1,5 @@
-# The examples in the manual of 0.4.0
+//! The example in `object-store.md` of release 0.4.0.
 
-From `object-store.md`:
-
-```rust,no_run
 use gabion_client::{Client, FsPath};
 use gabion_object_store::GabionStore;
 use object_store::{ObjectStore, ObjectStoreExt, PutMode, path::Path};
@@ -15,8 +12,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let key = Path::from("table/head");
     let first = store.put_opts(&key, "1".into(), PutMode::Create.into()).await?;
     // This fails if another writer has changed the object since the first put.
-    store.put_opts(&key, "2".into(), PutMode::Update(first.into()).into()).await?;
+    store
+        .put_opts(&key, "2".into(), PutMode::Update(first.into()).into())
+        .await?;
     assert_eq!(store.get(&key).await?.bytes().await?, "2");
     Ok(())
 }
-```
