@@ -1,6 +1,5 @@
 //! How a caller watches and cancels a procedure.
 
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -56,19 +55,11 @@ pub enum Event<'a> {
 type Observer = dyn Fn(Event<'_>) + Send + Sync;
 
 /// Receives the events of procedures, and cancels them. Cancelling one clone cancels all of them.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, derive_more::Debug)]
+#[debug("Control(is_cancelled: {})", self.is_cancelled())]
 pub struct Control {
     cancel: CancellationToken,
     observer: Option<Arc<Observer>>,
-}
-
-impl fmt::Debug for Control {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut fields = f.debug_struct("Control");
-        fields
-            .field("is_cancelled", &self.is_cancelled())
-            .finish_non_exhaustive()
-    }
 }
 
 impl Control {

@@ -47,14 +47,10 @@ struct Document<'a, T: ?Sized> {
 }
 
 /// Standard output, or what replaces it in a test.
+#[derive(derive_more::Debug)]
+#[debug("Output")]
 pub struct Output {
     to: Box<dyn Write + Send>,
-}
-
-impl std::fmt::Debug for Output {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Output")
-    }
 }
 
 impl Output {

@@ -17,7 +17,8 @@ use tokio::process::ChildStdout;
 use crate::nodes::Nodes;
 
 /// The numbers of masters and chunkservers in a cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
+#[display("{masters}x{chunkservers}")]
 pub(crate) struct Shape {
     masters: u8,
     chunkservers: u8,
@@ -38,12 +39,6 @@ impl Default for Shape {
             masters: 3,
             chunkservers: 3,
         }
-    }
-}
-
-impl std::fmt::Display for Shape {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}x{}", self.masters, self.chunkservers)
     }
 }
 

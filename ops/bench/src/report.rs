@@ -28,16 +28,11 @@ pub(crate) struct Row {
 }
 
 /// The lower and upper quartile of a ratio.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, derive_more::Display)]
+#[display("{low:.2} to {high:.2}")]
 pub(crate) struct Spread {
     low: f64,
     high: f64,
-}
-
-impl std::fmt::Display for Spread {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{:.2} to {:.2}", self.low, self.high)
-    }
 }
 
 /// Returns the speed of a step relative to its base, from the `seconds` that each took in the same rounds.

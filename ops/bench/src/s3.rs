@@ -16,7 +16,7 @@ use gabion_client::versions::{Governance, VersionId};
 use gabion_client::{ChangeOptions, Client, Config, FsPath, Ino, KeyQuery};
 use gabion_protocol::config::Size;
 use gabion_protocol::limits::LIST_PAGE_MAX;
-use hyper::Method;
+use reqwest::Method;
 
 use self::endpoint::{AccessKey, Bucket, Payload};
 use self::target::{Operation, Target};

@@ -7,7 +7,6 @@ pub mod hidden;
 pub mod s3;
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
@@ -20,8 +19,9 @@ use crate::path::{FsPath, PathError};
 pub const S3_SECRET_ATTRIBUTE: &str = "s3.access-key";
 
 /// What a key may do in a directory. Each right includes the ones before it **[format]**.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, derive_more::Display)]
 #[serde(rename_all = "lowercase")]
+#[display(rename_all = "lowercase")]
 pub enum Right {
     /// List directories and read files.
     Read,
@@ -29,16 +29,6 @@ pub enum Right {
     Write,
     /// Control snapshots, versions, the trash, mirrors, imports, governance retentions and legal holds.
     Manage,
-}
-
-impl fmt::Display for Right {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Read => "read",
-            Self::Write => "write",
-            Self::Manage => "manage",
-        })
-    }
 }
 
 /// A right on a directory and everything below it **[format]**.

@@ -11,15 +11,9 @@ use serde::{Deserialize, Serialize};
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident($inner:ty)) => {
         $(#[$doc])*
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize, derive_more::Display)]
         #[serde(transparent)]
         pub struct $name(pub $inner);
-
-        impl fmt::Display for $name {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                self.0.fmt(f)
-            }
-        }
 
         impl FromStr for $name {
             type Err = std::num::ParseIntError;
@@ -82,7 +76,7 @@ impl StateTime {
 }
 
 /// The id of an inode: a counter, which each restore advances to [`Timeline::first_number`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, derive_more::Display)]
 #[serde(transparent)]
 pub struct Ino(pub u64);
 
@@ -91,16 +85,11 @@ impl Ino {
     pub const ROOT: Self = Self(1);
 }
 
-impl fmt::Display for Ino {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
 /// The id of a chunk. Counters come from the Raft log and are never used twice.
 ///
 /// Written `volume-timeline-counter` in hexadecimal, for example `0-1-2a`.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, derive_more::Display)]
+#[display("{:x}-{:x}-{counter:x}", volume.0, timeline.0)]
 pub struct ChunkId {
     /// The volume that owns the chunk.
     pub volume: VolumeId,
@@ -133,12 +122,6 @@ impl ChunkId {
             timeline: Timeline(u32::from_be_bytes([t0, t1, t2, t3])),
             counter: u64::from_be_bytes(c),
         }
-    }
-}
-
-impl fmt::Display for ChunkId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:x}-{:x}-{:x}", self.volume.0, self.timeline.0, self.counter)
     }
 }
 
@@ -256,7 +239,8 @@ random_id!(
 
 /// The identity of one client for exactly-once commands: the state time at which it opened the session, and a random
 /// part. So masters recognize an expired session without keeping a record of it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, derive_more::Display)]
+#[display("{:x}-{random:016x}", opened.0)]
 pub struct SessionId {
     /// State time when the session was opened.
     pub opened: StateTime,
@@ -296,12 +280,6 @@ impl SessionId {
     }
 }
 
-impl fmt::Display for SessionId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:x}-{:016x}", self.opened.0, self.random)
-    }
-}
-
 /// Identifies one command of a session. A retry carries the same id, and gets the first answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RequestId {
@@ -312,18 +290,15 @@ pub struct RequestId {
 }
 
 /// Orders the commands that masters give to chunkservers: those of a later term's leader overrule earlier ones.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize, derive_more::Display,
+)]
+#[display("{term}.{leader}")]
 pub struct Epoch {
     /// The Raft term.
     pub term: u64,
     /// The leader of that term.
     pub leader: MasterId,
-}
-
-impl fmt::Display for Epoch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}", self.term, self.leader)
-    }
 }
 
 #[cfg(test)]

@@ -87,8 +87,5 @@ pub fn rough_span(span: Duration) -> String {
 /// Returns `text`, cut to at most `bytes_max` bytes between two characters.
 #[must_use]
 pub fn cut(text: &str, bytes_max: usize) -> &str {
-    (0..=bytes_max.min(text.len()))
-        .rev()
-        .find_map(|end| text.get(..end))
-        .unwrap_or_default()
+    &text[..text.floor_char_boundary(bytes_max)]
 }

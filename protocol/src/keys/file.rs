@@ -58,21 +58,13 @@ pub enum KeyFileError {
 }
 
 /// The owner of a key.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 pub enum KeyOwner {
     /// The cluster, whose key is the root key.
+    #[display("the cluster's root")]
     Root,
     /// One identity.
     One(Identity),
-}
-
-impl fmt::Display for KeyOwner {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Root => f.write_str("the cluster's root"),
-            Self::One(identity) => identity.fmt(f),
-        }
-    }
 }
 
 /// The content of a key file.

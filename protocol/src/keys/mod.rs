@@ -36,8 +36,9 @@ pub const MAC_BYTES: usize = 16;
 pub const FIRST_ROOT: u32 = 1;
 
 /// The role of a peer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, derive_more::Display)]
 #[serde(rename_all = "lowercase")]
+#[display(rename_all = "lowercase")]
 pub enum Role {
     /// Keeps the namespace; its id is its Raft node id.
     Master,
@@ -47,17 +48,6 @@ pub enum Role {
     Client,
     /// Reads and writes files, and administers the cluster.
     Operator,
-}
-
-impl fmt::Display for Role {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Master => "master",
-            Self::Chunkserver => "chunkserver",
-            Self::Client => "client",
-            Self::Operator => "operator",
-        })
-    }
 }
 
 /// The identity of a peer, which its key proves.

@@ -78,7 +78,8 @@ pub type Admit = dyn Fn(&Hello) -> Result<Key, WireError> + Send + Sync;
 pub type Check = dyn Fn(&Identity) -> Result<(), WireError> + Send + Sync;
 
 /// How a server introduces itself when it accepts a connection, and which peers may connect.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Acceptor({identity:?})")]
 pub struct Acceptor {
     /// The cluster that the server belongs to.
     pub cluster: ClusterId,
@@ -94,14 +95,6 @@ pub struct Acceptor {
     pub check: Option<Arc<Check>>,
     /// Decides what happens to peers that connect without TLS. TLS is accepted in every mode.
     pub tls: TlsPolicy,
-}
-
-impl std::fmt::Debug for Acceptor {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Acceptor")
-            .field("identity", &self.identity)
-            .finish_non_exhaustive()
-    }
 }
 
 fn introduction(identity: &Identity, boot: u64, incarnation: Incarnation) -> PeerInfo {

@@ -32,18 +32,12 @@ use crate::messages::Answer;
 const BUFFER_BYTES: usize = 8 << 10;
 
 /// An authenticated peer that asks to be connected to the leader.
+#[derive(derive_more::Debug)]
+#[debug("RelayRequest({peer:?})")]
 pub struct RelayRequest {
     pub(super) peer: Peer,
     pub(super) tag: MachineTag,
     pub(super) link: Link,
-}
-
-impl std::fmt::Debug for RelayRequest {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("RelayRequest")
-            .field("peer", &self.peer)
-            .finish_non_exhaustive()
-    }
 }
 
 impl RelayRequest {

@@ -73,7 +73,8 @@ pub(crate) struct ThreadPool {
 }
 
 /// Jobs for any idle thread: one is woken for each job, and none while all are busy.
-#[derive(Default)]
+#[derive(Default, derive_more::Debug)]
+#[debug("Queue")]
 struct Queue {
     state: Mutex<Jobs>,
     more: Condvar,
@@ -105,12 +106,6 @@ impl Jobs {
             self.waiting.push_back((account, jobs));
         }
         job
-    }
-}
-
-impl std::fmt::Debug for Queue {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Queue").finish_non_exhaustive()
     }
 }
 

@@ -56,6 +56,8 @@ use writer::{QUEUE_MAX, Writer};
 const FEW_RECORDS: usize = 1000;
 
 /// The index of one disk.
+#[derive(derive_more::Debug)]
+#[debug("Index({:?})", shared.dir)]
 pub(crate) struct Index {
     shared: Arc<Shared>,
     queue: Option<mpsc::Sender<CommitRequest>>,
@@ -64,13 +66,6 @@ pub(crate) struct Index {
     waker: Option<CleanerHandle>,
     /// The number of small chunks whose bytes seemed to be missing from the log at the start.
     pub(super) lost_blobs: u64,
-}
-
-impl std::fmt::Debug for Index {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let dir = &self.shared.dir;
-        f.debug_struct("Index").field("dir", dir).finish_non_exhaustive()
-    }
 }
 
 impl Index {

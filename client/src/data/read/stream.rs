@@ -35,6 +35,8 @@ type Reading = BoxFuture<'static, (Box<FileStream>, Result<Option<Bytes>, Error>
 
 /// Reads a range of a file in order. Also an [`AsyncRead`], and an [`AsyncSeek`] whose positions count from the
 /// beginning of the range.
+#[derive(derive_more::Debug)]
+#[debug("FileStream({}, {asked}..{end})", reader.0.file.path)]
 pub struct FileStream {
     reader: FileReader,
     memory: OpenFile,
@@ -57,16 +59,6 @@ pub struct FileStream {
     rest: Bytes,
     /// For [`AsyncRead`]: the next piece, while it is being read.
     reading: Option<Reading>,
-}
-
-impl std::fmt::Debug for FileStream {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("FileStream")
-            .field("path", &self.reader.0.file.path)
-            .field("asked", &self.asked)
-            .field("end", &self.end)
-            .finish_non_exhaustive()
-    }
 }
 
 /// A piece of a file, as a stream returns it.

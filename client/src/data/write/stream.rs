@@ -11,6 +11,8 @@ use super::file_writer::FileWriter;
 use crate::Error;
 
 /// A [`FileWriter`] as an [`AsyncWrite`]. Shutting the stream down finishes the file.
+#[derive(derive_more::Debug)]
+#[debug("WriteStream")]
 pub struct WriteStream(State);
 
 enum State {
@@ -21,12 +23,6 @@ enum State {
     Over(Result<Entry, Error>),
     /// Takes the place of a writer that is being moved into a future.
     Moved,
-}
-
-impl std::fmt::Debug for WriteStream {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("WriteStream").finish_non_exhaustive()
-    }
 }
 
 impl FileWriter {

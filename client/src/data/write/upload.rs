@@ -31,6 +31,8 @@ const AHEAD: u64 = 3;
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An upload under way.
+#[derive(derive_more::Debug)]
+#[debug("Upload({path}, {ino:?})")]
 pub(super) struct Upload {
     pub(super) client: Arc<ClientState>,
     pub(super) path: FsPath,
@@ -82,15 +84,6 @@ impl Grants {
     fn abandon(&mut self, chunk: ChunkId) {
         self.abandoned.push(chunk);
         self.granted = self.granted.saturating_sub(1);
-    }
-}
-
-impl std::fmt::Debug for Upload {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Upload")
-            .field("path", &self.path)
-            .field("ino", &self.ino)
-            .finish_non_exhaustive()
     }
 }
 

@@ -107,16 +107,9 @@ pub(crate) struct Parts {
 }
 
 /// Access to Raft on this master; clones share it.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("RaftHandle({})", self.id())]
 pub struct RaftHandle(pub(crate) Arc<Node>);
-
-impl std::fmt::Debug for RaftHandle {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("RaftHandle")
-            .field("id", &self.id())
-            .finish_non_exhaustive()
-    }
-}
 
 type Watched = RaftMetrics<TypeConfig>;
 

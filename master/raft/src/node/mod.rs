@@ -137,6 +137,8 @@ impl Tuning {
 }
 
 /// What Raft needs to start.
+#[derive(derive_more::Debug)]
+#[debug("RaftOptions({id:?}, {cluster}, {dir:?}, {members:?})")]
 pub struct RaftOptions {
     /// Id of this master; never one whose directory was lost.
     pub id: u64,
@@ -168,18 +170,6 @@ pub struct RaftOptions {
     pub tuning: Tuning,
     /// Bytes kept in reserve for when the disk is full; `None` to derive them from the size of the disk.
     pub reserve: Option<u64>,
-}
-
-impl std::fmt::Debug for RaftOptions {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("RaftOptions")
-            .field("id", &self.id)
-            .field("cluster", &self.cluster)
-            .field("dir", &self.dir)
-            .field("members", &self.members)
-            .field("tuning", &self.tuning)
-            .finish_non_exhaustive()
-    }
 }
 
 /// Why Raft does not start.

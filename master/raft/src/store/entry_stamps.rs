@@ -14,6 +14,8 @@ use gabion_state::key::Kind;
 /// The number of counters that the directories share.
 const COUNTERS: usize = 1 << 16;
 
+#[derive(derive_more::Debug)]
+#[debug("EntryStamps")]
 pub(super) struct EntryStamps {
     /// A random key. It tells these stamps from those of other databases and processes, and hides from clients which directories share a
     /// counter, and how far that has moved.
@@ -27,12 +29,6 @@ impl Default for EntryStamps {
             key: RandomState::new(),
             counters: (0..COUNTERS).map(|_| AtomicU32::new(0)).collect(),
         }
-    }
-}
-
-impl std::fmt::Debug for EntryStamps {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("EntryStamps").finish_non_exhaustive()
     }
 }
 

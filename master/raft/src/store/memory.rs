@@ -48,21 +48,14 @@ impl Default for MemoryLimits {
 }
 
 /// The block cache and the write buffer manager of the process; clones share them.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Memory({limits:?})")]
 pub struct Memory {
     limits: MemoryLimits,
     cache: Cache,
     /// The present size of the cache.
     cache_bytes: Arc<AtomicUsize>,
     buffers: WriteBufferManager,
-}
-
-impl std::fmt::Debug for Memory {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Memory")
-            .field("limits", &self.limits)
-            .finish_non_exhaustive()
-    }
 }
 
 impl Memory {

@@ -29,7 +29,8 @@ type Span = Option<Range<usize>>;
 
 /// The rows used since the last change of generations, and those of the generation before. Keeping a row costs no more than a
 /// hash table's entry: a cache that orders its rows by use costs three times as much.
-#[derive(Default)]
+#[derive(Default, derive_more::Debug)]
+#[debug("RowCache({} rows)", young.rows.len() + old.rows.len())]
 pub(super) struct RowCache {
     young: Generation,
     old: Generation,
@@ -97,13 +98,6 @@ fn append(values: &mut Vec<u8>, value: Value<'_>) -> Span {
     let begin = values.len();
     values.extend_from_slice(value?);
     Some(begin..values.len())
-}
-
-impl std::fmt::Debug for RowCache {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let rows = self.young.rows.len() + self.old.rows.len();
-        f.debug_tuple("RowCache").field(&rows).finish()
-    }
 }
 
 impl RowCache {

@@ -258,6 +258,8 @@ self_cell::self_cell!(
 
 /// The state rows as they were when the view was taken. They stay readable, and use disk space, until the view is
 /// dropped.
+#[derive(derive_more::Debug)]
+#[debug("View({:?})", rows.borrow_owner().path())]
 pub struct View {
     /// The options for reading single rows, made once because a listing reads a thousand. They point to the snapshot in `rows`.
     lookups: ReadOptions,
@@ -270,14 +272,6 @@ pub struct View {
     rights: Option<Arc<Rights>>,
     /// What has been read, if that is recorded.
     footprint: Option<Arc<Mutex<Footprint>>>,
-}
-
-impl std::fmt::Debug for View {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("View")
-            .field("path", &self.rows.borrow_owner().path())
-            .finish_non_exhaustive()
-    }
 }
 
 impl View {

@@ -6,14 +6,9 @@ use std::sync::Arc;
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use gabion_protocol::keys::hex;
-use http_body_util::{BodyExt as _, Full};
-use hyper::body::Incoming;
-use hyper::client::conn::http1::{self, SendRequest};
-use hyper::{Method, Request};
-use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
+use reqwest::{Client, Method, RequestBuilder};
 use ring::{digest, hmac};
-use tokio::net::TcpStream;
 
 /// The region that servers outside AWS accept unless they are told another.
 const REGION: &str = "us-east-1";
@@ -48,7 +43,7 @@ pub(crate) struct Bucket {
     key: AccessKey,
     /// The credential scope of the last request, and its signing key. SDKs keep it too, because it changes once a day.
     signer: Mutex<Option<(String, hmac::Key)>>,
-    idle: Mutex<Vec<SendRequest<Full<Bytes>>>>,
+    client: Client,
 }
 
 impl Bucket {
@@ -61,7 +56,7 @@ impl Bucket {
             name: name.to_owned(),
             key,
             signer: Mutex::default(),
-            idle: Mutex::default(),
+            client: gabion_http::client().no_proxy().tls_certs_only([]).build()?,
         };
         bucket.call(Method::PUT, "", Payload::default(), |_| ()).await?;
         Ok(bucket)
@@ -77,37 +72,21 @@ impl Bucket {
         mut receive: impl FnMut(&[u8]),
     ) -> Result<()> {
         let uri = format!("/{}{resource}", self.name);
-        let request = self.signed(&method, &uri, payload)?;
+        let request = self.signed(&method, &uri, payload);
         let exchange = async {
-            let mut connection = self.connection().await?;
-            let (head, mut body): (_, Incoming) = connection.send_request(request).await?.into_parts();
-            if !head.status.is_success() {
-                let text = body.collect().await?.to_bytes();
-                bail!("{}: {}", head.status, text.escape_ascii());
+            let mut response = request.send().await?;
+            let status = response.status();
+            if !status.is_success() {
+                bail!("{status}: {}", response.bytes().await?.escape_ascii());
             }
-            while let Some(frame) = body.frame().await {
-                receive(&frame?.into_data().unwrap_or_default());
+            while let Some(piece) = response.chunk().await? {
+                receive(&piece);
             }
-            self.idle.lock().push(connection);
             Ok(())
         };
         exchange
             .await
             .with_context(|| format!("{method} http://{}{uri}", self.address))
-    }
-
-    async fn connection(&self) -> Result<SendRequest<Full<Bytes>>> {
-        let idle = self.idle.lock().pop();
-        if let Some(mut connection) = idle
-            && connection.ready().await.is_ok()
-        {
-            return Ok(connection);
-        }
-        let stream = TcpStream::connect(&self.address).await?;
-        stream.set_nodelay(true)?;
-        let (connection, driver) = http1::handshake(TokioIo::new(stream)).await?;
-        tokio::spawn(driver);
-        Ok(connection)
     }
 
     /// Returns the signing key for `scope`.
@@ -125,7 +104,7 @@ impl Bucket {
     }
 
     /// Returns the request with a signature of version 4.
-    fn signed(&self, method: &Method, uri: &str, payload: Payload) -> Result<Request<Full<Bytes>>> {
+    fn signed(&self, method: &Method, uri: &str, payload: Payload) -> RequestBuilder {
         const SIGNED: &str = "host;x-amz-content-sha256;x-amz-date";
         let time = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
         let (host, hash) = (&self.address, payload.hash.as_deref().unwrap_or("UNSIGNED-PAYLOAD"));
@@ -138,15 +117,14 @@ impl Bucket {
         let (id, signature) = (&self.key.access_key_id, hex(signature.as_ref()));
         let authorization =
             format!("AWS4-HMAC-SHA256 Credential={id}/{scope}, SignedHeaders={SIGNED}, Signature={signature}");
-        let request = Request::builder()
-            .method(method)
-            .uri(uri)
+        self.client
+            .request(method.clone(), format!("http://{host}{uri}"))
             .header("host", host)
             .header("content-length", payload.bytes.len())
             .header("x-amz-content-sha256", hash)
             .header("x-amz-date", time)
-            .header("authorization", authorization);
-        Ok(request.body(Full::new(payload.bytes))?)
+            .header("authorization", authorization)
+            .body(payload.bytes)
     }
 }
 

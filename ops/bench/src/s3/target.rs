@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 use gabion_client::{AttributeFilter, Client, CreateOptions, FsPath, KeyQuery, objects};
-use hyper::Method;
+use reqwest::Method;
 
 use super::endpoint::{Bucket, Payload};
 

@@ -2,6 +2,7 @@
 
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use x509_parser::asn1_rs::{Any, FromBer as _};
 
 use super::files::Defect;
 
@@ -56,7 +57,7 @@ fn label(line: &str) -> Option<&str> {
 /// and with byte order marks, which `cat` also leaves in the middle of a chain. Markers lose their own line when a file is
 /// indented, or is joined to one that lacks its last line break.
 fn normalise(file: &[u8]) -> Result<String, Defect> {
-    if file.starts_with(&[0x30]) && yasna::parse_ber(file, |reader| reader.read_der()).is_ok() {
+    if file.starts_with(&[0x30]) && matches!(Any::from_ber(file), Ok(([], _))) {
         return Err(Defect::new("it is binary (DER or PKCS #12), not PEM", CONVERT_HELP));
     }
     let ascii = file.iter().filter(|byte| (1..0x80).contains(*byte));

@@ -1,6 +1,5 @@
 //! Schemes, and the ranges of a chunk that its shards hold **[format]**.
 
-use std::fmt;
 use std::ops::Range;
 use std::str::FromStr;
 
@@ -19,8 +18,9 @@ const PARITY_SHARDS_MIN: u8 = 2;
 pub(super) const FOOTER_HEADER_BYTES: usize = 4 + crate::ids::ChunkId::BYTES + 8;
 
 /// A number of data shards and a number of parity shards, written as `4+2`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(try_from = "(u8, u8)", into = "(u8, u8)")]
+#[display("{data}+{parity}")]
 pub struct Scheme {
     data: u8,
     parity: u8,
@@ -93,12 +93,6 @@ impl FromStr for Scheme {
         let halves = text.split_once('+');
         let numbers = halves.and_then(|(data, parity)| number(data).zip(number(parity)));
         Self::try_from(numbers.ok_or("expected the numbers of data shards and parity shards, for example 4+2")?)
-    }
-}
-
-impl fmt::Display for Scheme {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}+{}", self.data, self.parity)
     }
 }
 

@@ -36,16 +36,9 @@ pub type Incoming = mpsc::Receiver<Frame>;
 
 /// A connection to a peer; clones share it. It ends when [`Connection::close`] is called, when the peer closes it, or
 /// when the last clone and stream are dropped and all frames are sent.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Connection({:?})", _0.peer)]
 pub struct Connection(Arc<Shared>);
-
-impl std::fmt::Debug for Connection {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Connection")
-            .field("peer", &self.0.peer)
-            .finish_non_exhaustive()
-    }
-}
 
 impl Connection {
     /// Starts the two tasks of a connection. They put the frames of streams that the peer opens into `incoming`.

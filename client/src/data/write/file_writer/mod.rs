@@ -37,7 +37,9 @@ use crate::policy::write_ahead::WriteAhead;
 ///
 /// The same happens if the future of a [`FileWriter::write`] is dropped before it is ready: some of its bytes may be
 /// lost, and the file must not appear without them.
+#[derive(derive_more::Debug)]
 #[must_use = "the file is not visible until you call `finish`"]
+#[debug("FileWriter({path}, {upload:?})")]
 pub struct FileWriter {
     pub(super) client: Arc<ClientState>,
     pub(super) memory: OpenFile,
@@ -73,15 +75,6 @@ pub struct FileWriter {
     /// Whether a call has begun and not ended.
     pub(super) has_call_in_progress: bool,
     is_finished: bool,
-}
-
-impl std::fmt::Debug for FileWriter {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("FileWriter")
-            .field("path", &self.path)
-            .field("upload", &self.upload)
-            .finish_non_exhaustive()
-    }
 }
 
 #[derive(Debug)]

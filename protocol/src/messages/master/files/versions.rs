@@ -1,6 +1,5 @@
 //! The versions of files, and Object Lock **[format]**.
 
-use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
@@ -53,21 +52,14 @@ fn parse_number(digits: &str) -> Option<u64> {
 }
 
 /// Identifies one of the versions at a path.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, derive_more::Display)]
 pub enum VersionId {
     /// The version that was written before versioning was enabled, or while it was suspended. A path has at most one.
+    #[display("null")]
     Null,
     /// The version with this [`VersionInfo::number`].
+    #[display("{_0:016x}")]
     Number(u64),
-}
-
-impl fmt::Display for VersionId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Null => f.write_str("null"),
-            Self::Number(number) => write!(f, "{number:016x}"),
-        }
-    }
 }
 
 impl FromStr for VersionId {
@@ -116,22 +108,14 @@ impl VersionInfo {
 }
 
 /// Determines who can end a retention early.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(rename_all = "lowercase")]
+#[display(rename_all = "lowercase")]
 pub enum RetentionMode {
     /// A key with the `manage` right can, if it asks for that.
     Governance,
     /// No key can.
     Compliance,
-}
-
-impl fmt::Display for RetentionMode {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Governance => "governance",
-            Self::Compliance => "compliance",
-        })
-    }
 }
 
 /// Protects a version from deletion until a date.

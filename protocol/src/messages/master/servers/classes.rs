@@ -133,7 +133,7 @@ pub struct StorageDirectory {
 }
 
 /// Where the files of a tree are stored, in bytes of replicas and shards.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, derive_more::AddAssign)]
 pub struct StorageUsage {
     /// Large chunks that are on SSDs, and may stay there.
     pub ssd: u64,
@@ -147,17 +147,6 @@ pub struct StorageUsage {
     pub small: u64,
     /// Large chunks on chunkservers that have not reported their classes.
     pub unknown: u64,
-}
-
-impl AddAssign for StorageUsage {
-    fn add_assign(&mut self, other: Self) {
-        self.ssd += other.ssd;
-        self.hdd += other.hdd;
-        self.to_ssd += other.to_ssd;
-        self.to_hdd += other.to_hdd;
-        self.small += other.small;
-        self.unknown += other.unknown;
-    }
 }
 
 /// The answer to a [`StorageCall`] or a [`StorageRequest`]. Append only.

@@ -202,7 +202,7 @@ pub struct DirectoryPolicy {
 }
 
 /// Bytes of files, by how they are stored. Each byte counts in exactly one field, not counting `saved`.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, derive_more::AddAssign)]
 pub struct ErasureUsage {
     /// Bytes that are encoded.
     pub encoded: u64,
@@ -224,21 +224,6 @@ pub struct ErasureUsage {
     pub too_few_servers: u64,
     /// Bytes to which no policy applies.
     pub no_policy: u64,
-}
-
-impl std::ops::AddAssign for ErasureUsage {
-    fn add_assign(&mut self, other: Self) {
-        self.encoded += other.encoded;
-        self.saved += other.saved;
-        self.decoding += other.decoding;
-        self.queued += other.queued;
-        self.recent += other.recent;
-        self.too_small += other.too_small;
-        self.little_saving += other.little_saving;
-        self.many_replicas += other.many_replicas;
-        self.too_few_servers += other.too_few_servers;
-        self.no_policy += other.no_policy;
-    }
 }
 
 /// What erasure coding saves in the whole cluster. A chunk that several files share counts once.
