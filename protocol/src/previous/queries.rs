@@ -1,7 +1,7 @@
 //! Translates the queries that [`Query::Metadata`] has replaced, and their answers.
 
 use crate::ids::Ino;
-use crate::messages::master::{AttributeFilter, Call, MetadataQuery, MetadataRead, Page, Query, Response};
+use crate::messages::master::{AttributeFilter, Call, Entry, MetadataQuery, MetadataRead, Page, Query, Response};
 
 /// Replaces such a query in `call` with today's. Returns the function that gives the answer the form that the sender expects.
 pub fn upgrade(call: &mut Call) -> fn(Response) -> Response {
@@ -32,6 +32,13 @@ pub fn upgrade(call: &mut Call) -> fn(Response) -> Response {
     // These queries have never granted leases.
     fields.lease = None;
     answer
+}
+
+/// Returns whether a master of 0.4.0 may have given `entry` another time than [`Query::Stat`] and [`Query::List`] do. It ignores
+/// [`AttributeFilter::entry_only`], and says when the entries of a directory last changed. The client then repeats the older query.
+#[must_use]
+pub fn may_differ(entry: &Entry) -> bool {
+    entry.is_directory()
 }
 
 fn entries(answer: Response) -> Response {

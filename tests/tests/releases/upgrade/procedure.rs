@@ -60,3 +60,22 @@ fn the_manual_leads_through_an_upgrade() {
     assert_eq!(cluster.status().level, LEVEL_MAX);
     assert_eq!(tool(&cluster, "gabion cat /before").run().ok().text(), "before");
 }
+
+/// A restore stores the times that it reads, so another time would stay after the upgrade.
+#[test]
+fn a_new_client_sees_a_directory_s_own_time_under_an_old_leader() {
+    let Some(old_programs) = released::previous_programs() else {
+        return;
+    };
+    let mut cluster = Cluster::plan().masters(1).programs(&old_programs).start();
+    tool(&cluster, "gabion mkdir -p /p/d").run().ok();
+    tool(&cluster, "gabion touch --date 2020-01-01T00:00:00Z /p/d")
+        .run()
+        .ok();
+    tool(&cluster, "gabion mkdir /p/d/e").run().ok();
+    cluster.use_programs(None);
+    for command in ["gabion stat -o json /p/d", "gabion ls -o json /p"] {
+        let shown = tool(&cluster, command).run().ok().text();
+        assert!(shown.contains("2020-01-01T00:00:00"), "{command}: {shown}");
+    }
+}
