@@ -81,7 +81,8 @@ impl<'a> StagedWrite<'a> {
     fn load(&self, key: &RowKey) -> Result<Option<Vec<u8>>, RowsError> {
         match self.cache.borrow().stored(key) {
             Some(value) => Ok(value.map(<[u8]>::to_vec)),
-            None => self.db.get(key),
+            None if self.db.may_reach(key) => self.db.get(key),
+            None => Ok(None),
         }
     }
 }

@@ -19,6 +19,7 @@ use rocksdb::{DB, Direction, ErrorKind, IteratorMode, ReadOptions, ReadTier, Sna
 
 use super::damage::DamageAlarm;
 use super::entry_stamps::EntryStamps;
+use super::last_keys::LastKeys;
 use super::memory::Memory;
 use super::row_cache::RowCache;
 use super::{StoreError, durable};
@@ -40,6 +41,7 @@ pub struct StateDb {
     // Declared first, so that it is closed before the cleanup, which may remove the directory.
     db: DB,
     row_cache: Mutex<RowCache>,
+    last_keys: Mutex<LastKeys>,
     entry_stamps: EntryStamps,
     memory: Memory,
     alarm: DamageAlarm,
@@ -104,6 +106,7 @@ impl StateDb {
         Self {
             db,
             row_cache: Mutex::default(),
+            last_keys: Mutex::default(),
             entry_stamps: EntryStamps::default(),
             memory: memory.clone(),
             alarm: DamageAlarm::default(),
@@ -148,6 +151,18 @@ impl StateDb {
         self.row_cache.lock()
     }
 
+    /// Returns whether there may be a row at `key`, or a later one of its kind. Only the writer may ask.
+    pub(super) fn may_reach(&self, key: &[u8]) -> bool {
+        self.last_keys.lock().may_reach(key, |kind| {
+            let mut options = range_options(&[kind.checked_add(1)?]);
+            options.set_iterate_lower_bound([kind]);
+            options.set_max_skippable_internal_keys(SKIPPED_ROWS_MAX);
+            let last = self.db.iterator_opt(IteratorMode::End, options).next();
+            let (key, _) = last.transpose().ok()?.unwrap_or_default();
+            Some(RowKey::new(&key))
+        })
+    }
+
     /// Stores the changed rows together with `position`, which says how far the log is applied. A row without a value is deleted.
     ///
     /// # Errors
@@ -161,9 +176,11 @@ impl StateDb {
         let bytes = |(key, value): (&[u8], Option<&[u8]>)| ROW_FRAME_BYTES + key.len() + value.map_or(0, <[u8]>::len);
         let mut batch = WriteBatch::with_capacity_bytes(rows.map(bytes).sum());
         batch.put(APPLIED, position);
-        for (key, value) in changes {
-            let key = &key[..];
+        let mut last_keys = self.last_keys.lock();
+        for (row, value) in changes {
+            let key = &row[..];
             assert!(key >= &FIRST_ROW[..], "the state machine wrote key {key:02x?}");
+            last_keys.raise(row);
             match value {
                 Some(value) => batch.put(key, value),
                 None => batch.delete(key),
