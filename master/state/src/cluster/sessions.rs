@@ -85,10 +85,10 @@ pub(crate) fn admit<'a>(
     if sequence - answered_below >= REPLY_SLOTS {
         return Ok(Admission::Refused(Refusal::WindowExceeded { answered_below }));
     }
-    match key::get(batch, &ReplyKey::of(id, sequence))? {
-        Some(answered) if answered.sequence == sequence => Ok(Admission::Ran(answered.reply)),
-        _ => Ok(Admission::New(Admitted { session, new_owner })),
-    }
+    Ok(match ReplyKey::is_stored(batch, id, sequence)? {
+        true => Admission::Ran(key::require(batch, &ReplyKey::of(id, sequence))?.reply),
+        false => Admission::New(Admitted { session, new_owner }),
+    })
 }
 
 /// Returns whether a session without a row may begin. One that is older than a session lives may have been forgotten.
@@ -131,9 +131,8 @@ pub(crate) fn remember(
         .answered_below
         .max(session.answered_below.saturating_sub(REPLY_SLOTS));
     for known in known_from..session.answered_below {
-        let slot = ReplyKey::of(id, known);
-        if tx.get(&slot)?.is_some_and(|answered| answered.sequence == known) {
-            tx.delete(&slot);
+        if ReplyKey::is_stored(tx.rows(), id, known)? {
+            tx.delete(&ReplyKey::of(id, known));
         }
     }
     if matches!(&reply.0, Err(refusal) if refusal.is_transient()) {

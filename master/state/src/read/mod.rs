@@ -53,8 +53,7 @@ pub use handles::{Opened, absolute, handle_of, inode, open, own_upload, stat_ino
 /// # Errors
 /// [`RowsError`] if the store fails or a row is damaged.
 pub fn has_run(rows: &dyn Rows, request: RequestId) -> Result<bool, RowsError> {
-    let answered = key::get(rows, &ReplyKey::of(request.session, request.sequence))?;
-    Ok(answered.is_some_and(|answered| answered.sequence == request.sequence))
+    ReplyKey::is_stored(rows, request.session, request.sequence)
 }
 
 /// Returns whether the namespace holds nothing but its root, and never held anything else.

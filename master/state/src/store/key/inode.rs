@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::trail::{LastPlace, Trail};
 use super::versions::{Version, VersionRole};
-use super::{DentryKey, InodeKey, Key, Revision, Value, after, corrupt, decode_postcard, prefix_end, versioned};
+use super::{DentryKey, InodeKey, Key, Revision, Value, after, decode_postcard, first_fields, prefix_end, versioned};
 use crate::migrate::old_rows;
 use crate::store::rows::{Rows, RowsError};
 
@@ -128,12 +128,8 @@ impl Parent {
     /// Returns the [`Inode::parent`] of `ino`; `None` if there is no such inode. Every change climbs the tree, so this decodes only
     /// the first fields of the row, which all of its versions share.
     pub(crate) fn of(rows: &dyn Rows, ino: Ino) -> Result<Option<Self>, RowsError> {
-        let (key, mut decoded) = (InodeKey(ino).row_key(), None);
-        rows.lend(&key, &mut |row| {
-            let fields = postcard::take_from_bytes::<(u8, Body, u32, i64, Self)>(row);
-            decoded = Some(fields.map(|((.., parent), _)| parent));
-        })?;
-        decoded.transpose().map_err(|error| corrupt(&key, error.to_string()))
+        let fields = first_fields::<(Body, u32, i64, Self)>(rows, &InodeKey(ino))?;
+        Ok(fields.map(|(.., parent)| parent))
     }
 
     /// Returns the place of an inode that has no name since the revision `since`.

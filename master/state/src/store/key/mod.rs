@@ -276,6 +276,15 @@ pub fn get<K: Key>(rows: &dyn Rows, key: &K) -> Result<Option<K::Value>, RowsErr
     decoded.transpose().map_err(|why| corrupt(&key, why))
 }
 
+/// Returns the first fields of the value under `key`, without the cost of decoding the others. All its versions must begin with them.
+fn first_fields<T: DeserializeOwned>(rows: &dyn Rows, key: &impl Key) -> Result<Option<T>, RowsError> {
+    let (key, mut decoded) = (key.row_key(), None);
+    rows.lend(&key, &mut |value| {
+        decoded = Some(postcard::take_from_bytes::<(u8, T)>(value).map(|((_version, fields), _)| fields));
+    })?;
+    decoded.transpose().map_err(|error| corrupt(&key, error.to_string()))
+}
+
 /// Returns the typed value under `key`, which must exist because other rows refer to it.
 ///
 /// # Errors

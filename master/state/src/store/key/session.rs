@@ -4,8 +4,9 @@ use gabion_protocol::ids::{SessionId, StateTime};
 use gabion_protocol::limits::REPLY_SLOTS;
 use serde::{Deserialize, Serialize};
 
-use super::ReplyKey;
+use super::{ReplyKey, first_fields};
 use crate::store::reply::Reply;
+use crate::store::rows::{Rows, RowsError};
 
 /// A client's session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +27,12 @@ pub struct Answered {
 }
 
 impl ReplyKey {
+    /// Returns whether the reply to the command `sequence` is stored. This decodes only its number.
+    pub(crate) fn is_stored(rows: &dyn Rows, session: SessionId, sequence: u64) -> Result<bool, RowsError> {
+        let stored = first_fields::<u64>(rows, &Self::of(session, sequence))?;
+        Ok(stored == Some(sequence))
+    }
+
     /// Returns the key for the reply to the command `sequence` of a session.
     #[must_use]
     pub fn of(session: SessionId, sequence: u64) -> Self {
