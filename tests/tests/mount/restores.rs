@@ -54,13 +54,6 @@ fn a_tree_comes_back_as_it_was() {
         // Files that have moved into a private directory
         r#"fill /r; mkdir -m 700 r/private; gabion snapshot create /r@s; mv r/docs/b r/docs/old r/private; chmod 755 r
         gabion snapshot restore /r/docs@s; [ "$(stat -c %a r/docs/{b,old} | xargs)" = '600 700' ]; gabion snapshot rm /r@s"#,
-        // A hard link in a private directory closes a file only if it came there later.
-        r#"mkdir -p h/private; chmod 700 h/private; echo text > h/f; ln h/f h/private/f; was=$(state /h)
-        is_back() { [ "$(state /h)" = "$was" ]; [ h/f -ef h/private/f ]; }
-        rm h/f; quiet trash restore /h/f; is_back
-        rm h/f h/private/f; quiet trash restore -r /h; is_back
-        gabion snapshot create /h@s; rm h/f h/private/f; quiet snapshot restore /h@s; is_back; gabion snapshot rm /h@s
-        mv h/private/f h/g; rm h/f; mv h/g h/private/f; gabion trash restore /h/f; [ $(stat -c %a h/f) = 600 ]"#,
         // A directory that was renamed after the removal, and a newer attribute
         r#"fill /x/a; rm x/a/top; mv x/a x/b; quiet trash restore -r /x/b; [ $(cat x/b/top) = top ]
         gabion snapshot create /x@s; gabion xattr set /x/b/top user.note newer; quiet snapshot restore /x@s

@@ -73,8 +73,6 @@ pub(super) struct Old {
     pub(super) is_parent: bool,
     /// The inode as it is now, wherever that is.
     pub(super) last: Option<Box<Metadata>>,
-    /// Whether the file had another name behind the directories that are above it now.
-    pub(super) was_linked_there: bool,
 }
 
 impl Old {
@@ -85,7 +83,6 @@ impl Old {
             origin,
             is_parent,
             last,
-            was_linked_there: false,
         }
     }
 
@@ -113,10 +110,7 @@ impl Old {
             .clone()
             .flat_map(|past| &past.then)
             .map(|guard| (guard, !self.is_version()));
-        let now = past
-            .filter(|_| !self.was_linked_there)
-            .flat_map(|past| &past.now)
-            .map(move |guard| (guard, is_placed));
+        let now = past.flat_map(|past| &past.now).map(move |guard| (guard, is_placed));
         then.chain(now)
             .filter(move |(guard, is_known)| *is_known || **guard != unknown)
             .map(|(guard, _)| guard)

@@ -19,7 +19,6 @@ mod apply;
 mod archives;
 mod calls;
 mod check;
-mod closed_links;
 mod comparison;
 mod from_snapshot;
 mod from_trash;
@@ -89,7 +88,6 @@ pub async fn plan(client: &Client, source: &Source, options: &Options, control: 
             Source::Versions { path, at_ms } => Box::pin(comparison.with_versions(path, *at_ms)).await?,
         }
         Box::pin(comparison.examine()).await?;
-        Box::pin(comparison.find_closed_links()).await?;
         let restore = steps::decide(&comparison)?;
         Box::pin(check::run(&comparison, &restore.steps)).await?;
         Ok(restore)
