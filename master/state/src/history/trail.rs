@@ -186,7 +186,7 @@ pub(crate) fn rename(
     let is_in_trash = !inode.is_directory()
         && to.as_str().strip_suffix('~') != Some(path.as_str())
         && may_be_in_trash(tx, path)?
-        && succeed(tx, (directory, path), &LastHolder { ino, removed: None })?;
+        && succeed(tx, (directory, path), inode, &LastHolder { ino, removed: None })?;
     let is_young = inode.placed.is_some_and(|placed| tx.now() < placed.plus(TEMPORARY_MS));
     let has_past =
         is_in_trash || inode.is_directory() || inode.stored_version().is_some() || !inode.former_names().is_empty();
@@ -264,7 +264,7 @@ pub(crate) fn destroy(tx: &mut Tx<'_>, ino: Ino, path: &FsPath) -> Result<(), Ro
         && let Some(directory) = directory_of(tx.rows(), &inode, path)?
     {
         let removed = Some(state_of(tx.rows(), ino, &inode)?);
-        succeed(tx, (directory, path), &LastHolder { ino, removed })?;
+        succeed(tx, (directory, path), &inode, &LastHolder { ino, removed })?;
     }
     Ok(())
 }
@@ -277,9 +277,21 @@ fn may_be_in_trash(tx: &Tx<'_>, path: &FsPath) -> Result<bool, RowsError> {
 
 /// Records that `holder` leaves `path` in `directory`, for the entries of the trash that may be its earlier states. Returns whether
 /// there are any.
-fn succeed(tx: &mut Tx<'_>, (directory, path): (Ino, &FsPath), holder: &LastHolder) -> Result<bool, RowsError> {
-    let mut is_in_trash = false;
-    for FormerName { path, until } in paths_of(tx.rows(), directory, path.name().unwrap_or_default())? {
+fn succeed(
+    tx: &mut Tx<'_>,
+    (directory, path): (Ino, &FsPath),
+    inode: &Inode,
+    holder: &LastHolder,
+) -> Result<bool, RowsError> {
+    let (mut name, mut is_in_trash) = (path.name().unwrap_or_default(), false);
+    // A file that was renamed to a backup still stands for its first name, until another file takes that.
+    if let Some(first) = name.strip_suffix('~')
+        && inode.was_named(directory, first)
+        && tx.get(&DentryKey::new(directory, first))?.is_none()
+    {
+        name = first;
+    }
+    for FormerName { path, until } in paths_of(tx.rows(), directory, name)? {
         // One search rules out both paths.
         if !key::any(tx.rows(), &[TrashPathKey::ALL, path.as_str().as_bytes()].concat())? {
             continue;
@@ -287,7 +299,11 @@ fn succeed(tx: &mut Tx<'_>, (directory, path): (Ino, &FsPath), holder: &LastHold
         let backup = FsPath::parse(&format!("{path}~"));
         for path in [Ok(path), backup].into_iter().flatten() {
             if let Some((_, entry)) = newest_entry(tx.rows(), &FormerName { path, until })? {
-                attach_successor(tx, entry, holder)?;
+                let is_namesake = entry
+                    .origin
+                    .as_ref()
+                    .is_some_and(|origin| origin.directory != directory);
+                attach_successor(tx, (&entry, is_namesake.into()), holder)?;
                 is_in_trash = true;
             }
         }
@@ -315,44 +331,58 @@ pub(crate) fn newest_entry(rows: &dyn Rows, name: &FormerName) -> Result<Option<
     Ok(None)
 }
 
-/// Gives an `entry` of the trash the successor `holder`, unless it has one.
-fn attach_successor(tx: &mut Tx<'_>, entry: TrashRecord, holder: &LastHolder) -> Result<(), RowsError> {
-    let TrashRecord { path, removed, .. } = entry;
-    let row = SuccessorKey { path, removed };
+fn successor_key(entry: &TrashRecord, namesake: u8) -> SuccessorKey {
+    let (path, removed) = (entry.path.clone(), entry.removed);
+    SuccessorKey {
+        path,
+        removed,
+        namesake,
+    }
+}
+
+/// Gives an `entry` of the trash the successor `holder`, unless it has one of that sort.
+fn attach_successor(
+    tx: &mut Tx<'_>,
+    (entry, namesake): (&TrashRecord, u8),
+    holder: &LastHolder,
+) -> Result<(), RowsError> {
+    let row = successor_key(entry, namesake);
     if tx.get(&row)?.is_none() {
         tx.put(&row, holder);
     }
     Ok(())
 }
 
-/// Passes the successor of an `entry` that leaves the trash on to the next older one, if that is from the same directory.
+/// Passes the successors of an `entry` that leaves the trash on to the next older one, if that is from the same directory.
 pub(crate) fn forget(tx: &mut Tx<'_>, entry: &TrashRecord) -> Result<(), RowsError> {
-    let (path, removed) = (entry.path.clone(), entry.removed);
-    let row = SuccessorKey { path, removed };
-    let Some(holder) = tx.get(&row)? else {
-        return Ok(());
-    };
-    tx.delete(&row);
-    let (path, removed) = (row.path, Reverse(removed));
-    let (prefix, after) = (TrashPathKey::prefix(path.clone()), TrashPathKey { path, removed });
-    if let Some((_, older)) = key::scan_after(tx.rows(), &prefix, Some(&after), 1)?.pop() {
-        let older = tx.require(&TrashKey(older.ino))?;
-        let directory = |entry: &TrashRecord| entry.origin.as_ref().map(|origin| origin.directory);
-        if directory(&older) == directory(entry) {
-            attach_successor(tx, older, &holder)?;
+    for row in [0, 1].map(|namesake| successor_key(entry, namesake)) {
+        let Some(holder) = tx.get(&row)? else { continue };
+        tx.delete(&row);
+        let (path, removed) = (row.path, Reverse(row.removed));
+        let (prefix, after) = (TrashPathKey::prefix(path.clone()), TrashPathKey { path, removed });
+        if let Some((_, older)) = key::scan_after(tx.rows(), &prefix, Some(&after), 1)?.pop() {
+            let older = tx.require(&TrashKey(older.ino))?;
+            let directory = |entry: &TrashRecord| entry.origin.as_ref().map(|origin| origin.directory);
+            if directory(&older) == directory(entry) {
+                attach_successor(tx, (&older, row.namesake), &holder)?;
+            }
         }
     }
     Ok(())
 }
 
-/// Returns the first file that has taken the path of an `entry` of the trash, and left it again.
-pub(crate) fn departed_successor(rows: &dyn Rows, entry: &TrashRecord) -> Result<Option<LastHolder>, RowsError> {
-    let (path, removed) = (entry.path.clone(), entry.removed);
-    let end = key::prefix_end(&SuccessorKey::prefix(path.clone()));
-    let from = SuccessorKey { path, removed }.encode();
-    Ok(key::scan::<SuccessorKey>(rows, &from, &end, 1)?
-        .pop()
-        .map(|(_, holder)| holder))
+/// Returns the first file that has taken the path of an `entry` of the trash and left it again, both in the entry's own directory and
+/// in another one with that path.
+pub(crate) fn departed_successors(rows: &dyn Rows, entry: &TrashRecord) -> Result<Vec<LastHolder>, RowsError> {
+    let mut found = Vec::new();
+    for namesake in [0, 1] {
+        let mut row = successor_key(entry, namesake);
+        let from = row.encode();
+        row.removed = Revision::MAX;
+        let first = key::scan::<SuccessorKey>(rows, &from, &row.encode(), 1)?.pop();
+        found.extend(first.map(|(_, holder)| holder));
+    }
+    Ok(found)
 }
 
 /// Returns the keys of one kind that the command deletes.

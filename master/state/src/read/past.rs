@@ -26,7 +26,8 @@ use crate::store::rows::{Rows, RowsError};
 const MARKERS_MAX: usize = 16;
 /// The most later files that are followed from an earlier state.
 const SUCCESSORS_MAX: usize = 32;
-/// The mode that stands for directories outside the key's grants. It differs from that of [`unknown`] ones, which restores disregard.
+/// The mode that stands for a place to which a file may have moved, but which is outside the key's grants or cannot be traced. It differs
+/// from that of [`unknown`] directories, which restores disregard.
 const OUTSIDE_MODE: u32 = 0o500;
 
 /// Directories that are not open to everybody.
@@ -186,7 +187,8 @@ impl Sides {
         let mut seen = BTreeSet::from([subject]);
         while let Some((place, last_place)) = earlier.pop() {
             let Some(holders) = successors(rows, &place, last_place)?.filter(|_| seen.len() <= SUCCESSORS_MAX) else {
-                self.now.extend(unknown(&self.own.owner));
+                let (mode, only_owner) = (OUTSIDE_MODE, Guard::only(&self.own.owner));
+                self.now.push((Parent::NOWHERE, Guard { mode, ..only_owner }));
                 break;
             };
             for LastHolder { ino, removed } in holders.into_iter().filter(|holder| seen.insert(holder.ino)) {
@@ -328,28 +330,26 @@ fn successors(
     let (inode, mut names) = (&place.inode, BTreeSet::from_iter(last_place));
     if place.at.is_some() {
         names.insert((inode.parent.ino, inode.parent.name.clone()));
-        return holders(rows, names).map(Some);
+        return holders(rows, &names).map(Some);
     }
     let (removal, former) = (key::get(rows, &TrashKey(place.ino))?, inode.former_names().last());
-    let departed = removal.as_ref().map(|removal| trail::departed_successor(rows, removal));
-    let departed = departed.transpose()?.flatten();
+    let departed = removal
+        .as_ref()
+        .map(|removal| trail::departed_successors(rows, removal));
+    let departed = departed.transpose()?.unwrap_or_default();
     // Each recorded path counts as it is, and as the name in its directory, which may have moved since.
     let own = removal
         .as_ref()
         .map(|removal| (&removal.path, inode.place().map(|(directory, _)| directory)));
     let renamed = former.map(|former| (&former.path, Some(former.directory)));
-    let mut paths = Vec::new();
+    let (mut paths, mut namesakes) = (Vec::new(), BTreeSet::new());
     for (path, directory) in own.into_iter().chain(renamed) {
         let Some((above, name)) = path.parent_and_name() else {
             continue;
         };
         let namesake = lookup::descend(rows, Ino::ROOT, above.names(), None)?;
-        names.extend(
-            namesake
-                .into_iter()
-                .chain(directory)
-                .map(|parent| (parent, name.to_owned())),
-        );
+        namesakes.extend(namesake.map(|parent| (parent, name.to_owned())));
+        names.extend(directory.map(|parent| (parent, name.to_owned())));
         let known = directory.map(|directory| trail::paths_of(rows, directory, name));
         let known = known.transpose()?.unwrap_or_default();
         if own == Some((path, directory)) && !known.is_empty() && known.iter().all(|known| known.path != *path) {
@@ -359,14 +359,31 @@ fn successors(
         paths.extend(known.into_iter().filter(|known| known.path != path));
         paths.push(FormerName { path, until });
     }
-    let mut found = holders(rows, names)?;
+    let mut found = holders(rows, &names)?;
     if found.is_empty() {
-        // The name is free, so its last file is the newest one in the trash or among the versions.
-        let mut later = Vec::from_iter(newest_version(rows, inode)?);
-        for path in paths {
-            let newest = trail::newest_entry(rows, &path)?;
+        // The name is free, so its last file is the newest one in the trash or among the versions, or it has become a backup.
+        let (mut later, mut backups) = (Vec::from_iter(newest_version(rows, inode)?), Vec::new());
+        let newest = |path: &FormerName| {
             let is_later = |entry: &TrashRecord| removal.as_ref().is_none_or(|own| own.revision() <= entry.revision());
-            later.extend(newest.filter(|(_, entry)| is_later(entry)).map(|(ino, _)| ino));
+            trail::newest_entry(rows, path).map(|found| found.filter(|(_, entry)| is_later(entry)).map(|(ino, _)| ino))
+        };
+        for name in paths {
+            later.extend(newest(&name)?);
+            if let Ok(path) = FsPath::parse(&format!("{}~", name.path)) {
+                backups.extend(newest(&FormerName { path, ..name })?);
+            }
+        }
+        for (directory, name) in &names {
+            backups.extend(key::get(rows, &DentryKey::new(*directory, &format!("{name}~")))?.map(|entry| entry.ino));
+        }
+        for ino in backups {
+            let backup = key::require(rows, &InodeKey(ino))?;
+            later.extend(
+                names
+                    .iter()
+                    .any(|(directory, name)| backup.was_named(*directory, name))
+                    .then_some(ino),
+            );
         }
         for ino in later {
             let inode = key::require(rows, &InodeKey(ino))?;
@@ -374,14 +391,15 @@ fn successors(
             found.extend((!inode.is_directory()).then_some(LastHolder { ino, removed }));
         }
     }
+    found.extend(holders(rows, &namesakes)?);
     found.extend(departed);
     Ok(Some(found))
 }
 
 /// Returns the files that have `names`, or that have left them last.
-fn holders(rows: &dyn Rows, names: BTreeSet<(Ino, String)>) -> Result<Vec<LastHolder>, RowsError> {
+fn holders(rows: &dyn Rows, names: &BTreeSet<(Ino, String)>) -> Result<Vec<LastHolder>, RowsError> {
     let mut found = Vec::new();
-    for (parent, name) in names {
+    for (parent, name) in names.iter().cloned() {
         match key::get(rows, &DentryKey::new(parent, &name))? {
             Some(Dentry { ino, directory, .. }) => {
                 found.extend((!directory).then_some(LastHolder { ino, removed: None }))

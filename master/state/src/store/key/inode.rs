@@ -311,6 +311,12 @@ impl Inode {
         self.trail.as_ref().map_or(&[], |trail| &trail.former_names)
     }
 
+    /// Returns whether the inode was renamed from `name` in `directory`, as far as it remembers.
+    pub(crate) fn was_named(&self, directory: Ino, name: &str) -> bool {
+        let mut places = self.former_names().iter();
+        places.any(|former| former.directory == directory && former.path.name() == Some(name))
+    }
+
     /// Returns whether the inode belongs to the archive of a versioned directory.
     #[must_use]
     pub fn is_old_version(&self) -> bool {

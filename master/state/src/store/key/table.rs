@@ -631,6 +631,8 @@ table! {
     /// The files that have left a path without entering the trash. Each row belongs to the newest entry that the trash had then, and
     /// also applies to the older ones of its path.
     Successor = 123: SuccessorKey {
+        /// 0 for a file of the entry's own directory, and 1 for a file of another directory that has taken its path.
+        namesake: u8,
         /// The path of the entry.
         path: FsPath,
         /// The revision of its removal.

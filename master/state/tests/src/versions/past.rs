@@ -289,6 +289,53 @@ fn the_trash_follows_a_saved_file_that_has_left_its_path() {
 }
 
 #[test]
+fn the_past_follows_a_saved_file_past_namesakes_and_backups() {
+    let stories = [
+        "mv d e; mkdir d; save d/f; mv d/f d/g; mv e/f private/f",
+        "mv d e; mkdir d; save d/f; mv e/f private/f; mv d/f d/g",
+        "mv d e; mkdir d; save d/f; close e/f; trash e/f",
+        "mv d/f d/f~; close d/f~",
+        "mv d/f d/f~; close d/f~; trash d/f~",
+        "mv d/f d/f~; close d/f~; remove d/f~",
+        "mv d/f d/f~; mv d/f~ private/f",
+        "mv d/f d/f~; save d/f; remove d/f~; mv d/f private/f",
+    ];
+    for story in stories {
+        let mut world = World::unversioned();
+        world.run(mkdir("/v/private")).unwrap();
+        world.set_access("/v/private", 0o700, "ann");
+        let tell = |world: &mut World, steps: &str| {
+            for step in steps.split("; ") {
+                let (verb, names) = step.split_once(' ').unwrap();
+                let paths = Vec::from_iter(names.split(' ').map(|name| format!("/v/{name}")));
+                match verb {
+                    "mv" => drop(world.run(rename(&paths[0], &paths[1], false)).unwrap()),
+                    "mkdir" => drop(world.run(mkdir(&paths[0])).unwrap()),
+                    "save" => drop(world.put(&paths[0], b"x").unwrap()),
+                    "trash" => drop(world.act(&paths[0], EditAction::MoveToTrash).unwrap()),
+                    "remove" => drop(world.run(remove(&paths[0], false)).unwrap()),
+                    _ => assert_eq!(verb, "close"),
+                }
+                let modes = [("mkdir", 0o755), ("save", 0o644), ("close", 0o600)];
+                if let Some((_, mode)) = modes.into_iter().find(|(name, _)| *name == verb) {
+                    world.set_access(&paths[0], mode, "ann");
+                }
+            }
+        };
+        let readers = |world: &World| {
+            let states = world.earlier("root", "/v/d/f").0;
+            let first = states.iter().min_by_key(|state| state.revision).unwrap();
+            Vec::from_iter(USERS.into_iter().filter(|user| allows(&first.metadata, user)))
+        };
+        tell(&mut world, "mkdir d; save d/f; save d/f");
+        assert_eq!(readers(&world), USERS, "{story}");
+        tell(&mut world, story);
+        assert_eq!(readers(&world), ["ann"], "{story}");
+        world.machine.check();
+    }
+}
+
+#[test]
 fn the_past_follows_a_saved_file_whose_directory_was_renamed() {
     let save = |world: &mut World, at: &str| {
         world.put(at, b"x").unwrap();
