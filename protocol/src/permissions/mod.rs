@@ -4,6 +4,7 @@
 //! beside an ACL is [narrowed](Acl::narrowed_mode). A program that ignores or drops the ACL therefore never widens access.
 
 mod acl;
+mod asked;
 mod check;
 mod guards;
 mod intent;
@@ -15,11 +16,12 @@ mod tests;
 mod text;
 
 pub use acl::{ACCESS_ACL, ACL_ATTRIBUTES, Acl, Class, DEFAULT_ACL};
+pub use asked::{AskedMode, NewMode};
 pub use check::{Account, READ, SEARCH, WRITE};
 pub use guards::{Guard, PastAccess};
 pub use intent::{Destination, Intent, Lost, decide};
 pub use linux::{LINUX_ACCESS_ACL, LINUX_DEFAULT_ACL};
-pub use new_mode::{AskedMode, NewMode, USUAL_UMASK};
+pub use new_mode::USUAL_UMASK;
 pub use text::{ACL_BYTES_MAX, AclError};
 
 use crate::messages::master::{Attributes, Metadata, without_privileges};

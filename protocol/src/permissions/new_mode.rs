@@ -1,22 +1,9 @@
-//! What a command asks for when it creates an entry.
+//! Chooses the mode that a command asks for when it creates an entry.
 
-use serde::{Deserialize, Serialize};
-
-use super::{ACCESS_BITS, NewEntry, OWNER_BITS, Permissions, STICKY};
+use super::{ACCESS_BITS, AskedMode, NewEntry, NewMode, OWNER_BITS, Permissions, STICKY};
 
 /// The umask of a client that states none.
 pub const USUAL_UMASK: u32 = 0o022;
-
-/// The mode that a new entry asks for. [`super::decide`] turns it into permissions.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct NewMode {
-    /// The mode in a directory without a default ACL.
-    pub mode: u32,
-    /// The bits that the umask has removed. A default ACL decides on them instead.
-    pub masked: u32,
-    /// Whether the user has chosen this mode. Only then does it apply to a file that replaces another.
-    pub is_chosen: bool,
-}
 
 impl NewMode {
     /// Returns what a program asks for that passes `mode` to `open` or `mkdir`, and has this `umask`.
@@ -79,16 +66,6 @@ impl From<u32> for NewMode {
     fn from(mode: u32) -> Self {
         Self::chosen(mode)
     }
-}
-
-/// The mode in a command that creates an entry **[format]**. [`Self::resolve`] says what it means.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "u32", into = "u32")]
-pub enum AskedMode {
-    /// A mode that the user has chosen. However, 644 for a file and 755 for a directory mean that none was chosen.
-    Plain(u32),
-    /// A mode together with what the umask has removed from it.
-    Full(NewMode),
 }
 
 impl AskedMode {
