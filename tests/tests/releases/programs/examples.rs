@@ -1,4 +1,4 @@
-//! The Rust examples in the manual of 0.4.0 still run. Each file beside this one is a program of its own.
+//! The Rust examples in the manual of 0.4.0 still run. Each file in `examples` is a program of its own.
 
 use gabion_tests::Cluster;
 use gabion_tests::binaries::unshipped_binary;
