@@ -27,7 +27,7 @@ main(async () => {
       for await (const bytes of browser) {
         if ((passed += bytes.length) > faults[0]?.[0]) {
           const [, fault] = faults.shift();
-          stop = gabion("list", "/").then((names) => (assert.doesNotMatch(names, /large/), fault()));
+          stop = gabion("list", "/").then((names) => (assert.doesNotMatch(names, /large/), fault(browser)));
         }
         await stop;
         await new Promise((resolve) => server.write(bytes, resolve));
@@ -54,7 +54,9 @@ main(async () => {
   // What is stored of another file with the same name, length and CRC does not become part of this one.
   const changeButKeepCrc = () => [0x41, 0x06, 0x71, 0xdb, 0x01].forEach((byte, at) => (content[at] ^= byte));
   await gabion("rm", "/large");
-  faults.push([passed + LENGTH / 2, () => page.getByRole("button", { name: "Cancel" }).last().click()]);
+  // The kernel's buffers can hold the whole rest of the file, which must not arrive after the cancellation.
+  const cancel = async (browser) => (await page.getByRole("button", { name: "Cancel" }).last().click(), browser.destroy());
+  faults.push([passed + LENGTH / 2, cancel]);
   await page.locator("#pick-files").setInputFiles("large");
   await page.getByText("Uploaded 0 files").waitFor();
   changeButKeepCrc();
