@@ -12,7 +12,6 @@ use gabion_tests::command::Tool;
 use gabion_tests::files::assert_right;
 use gabion_tests::load::{Load, connect};
 use gabion_tests::{Cluster, DEADLINE, MIB, content, damage, released, scaled, skip, syscalls, until};
-use serde_json::Value;
 
 use super::procedure::Procedure;
 use super::{back_up, backups, copy, elect, kill_masters, killing_strace, lose, plan, restore, upload};
@@ -228,9 +227,18 @@ fn a_restore_that_is_killed_at_any_step_can_be_completed() {
 }
 
 #[test]
+fn the_data_of_e3b02ca_is_restored_from_a_survivor_and_from_a_backup() {
+    restore_data_of(released::E3B02CA);
+}
+
+#[test]
 fn the_data_of_fba1805_is_restored_from_a_survivor_and_from_a_backup() {
-    let data = released::FBA1805.data();
-    let kept: Value = serde_json::from_str(&std::fs::read_to_string(data.join("contents.json")).unwrap()).unwrap();
+    restore_data_of(released::FBA1805);
+}
+
+/// The first two releases could not make backups, so the programs under test make one of their data.
+fn restore_data_of(release: released::Release) {
+    let (data, kept) = (release.data(), release.contents());
     let _host = released::hold_host();
     for from_backup in [false, true] {
         let dir = released::unpack(&data.join("data.tar.gz"));
@@ -255,7 +263,7 @@ fn the_data_of_fba1805_is_restored_from_a_survivor_and_from_a_backup() {
         restore(&cluster, &best, &source).arg("--apply").run().ok();
         cluster.start(&best);
         cluster.wait_ready();
-        let now = catalogue::of_release(&cluster, released::FBA1805);
+        let now = catalogue::of_release(&cluster, release);
         for part in ["tree", "snapshots"] {
             assert_same(&kept[part], &now[part]);
         }
