@@ -13,5 +13,6 @@ pub const HIDDEN_PREFIX: &str = "\0hidden:";
 pub const STAMP_PREFIX: &str = "\0hidden:stamp.";
 
 /// The attribute of a delete marker that names the operation which has removed the file **[format]**. It has the number that an entry of
-/// the trash would have, in eight big-endian bytes. The marker that a rename leaves has none.
+/// the trash would have, in eight big-endian bytes. The marker that a rename leaves has none. The masters show it for an old version
+/// too, where it names the operation that has replaced that.
 pub const MARKER_OPERATION: &str = "\0hidden:operation";

@@ -26,4 +26,6 @@ pub struct PastAccess {
     pub then: Vec<Guard>,
     /// The directories that are above it now.
     pub now: Vec<Guard>,
+    /// Those among [`Self::now`] that are only above another hard link, and were so then too. They have withdrawn nobody's access.
+    pub linked: Vec<Guard>,
 }

@@ -6,7 +6,7 @@
 use super::{ACCESS_ACL, Account, Guard, OWNER_BITS, PastAccess, Permissions, SEARCH};
 
 impl Guard {
-    /// Returns the guard that stands for unknown permissions, and admits only `owner`.
+    /// Returns the guard that admits only `owner`.
     #[must_use]
     pub fn only(owner: &str) -> Self {
         Self {
@@ -14,6 +14,17 @@ impl Guard {
             owner: owner.to_owned(),
             group: String::new(),
             acl: None,
+        }
+    }
+
+    /// Returns what stands for directories whose permissions were not recorded. It admits only `owner`, and has bits that tell it from
+    /// a private directory.
+    #[must_use]
+    pub fn unknown(owner: &str) -> Self {
+        let mode = 0o7700;
+        Self {
+            mode,
+            ..Self::only(owner)
         }
     }
 
@@ -64,7 +75,12 @@ mod tests {
             ..Guard::only("ann")
         };
         let readers = |entries, then, now, wanted| {
-            let access = PastAccess { entries, then, now };
+            let access = PastAccess {
+                entries,
+                then,
+                now,
+                ..PastAccess::default()
+            };
             people.each_ref().map(|person| access.allows(person, wanted))
         };
         let (none, private) = (Vec::new, || vec![guard(0o600, None)]);

@@ -112,6 +112,79 @@ fn a_tree_comes_back_as_it_was() {
 }
 
 #[test]
+fn entries_without_versions_come_back_under_their_old_paths() {
+    needs!();
+    let cluster = Cluster::plan().masters(1).start();
+    let mount = Mount::start(&cluster, &[]);
+    let run = |script: &str| mount.run(&format!("{FUNCTIONS}{script}"));
+    run("gabion mkdir /v; gabion versions enable /v");
+    let changes = [
+        "mv a b; rm -r b",
+        "mv a b; gabion rm -r /v/$top/b",
+        "mv a b; touch b b/sub b/pipe",
+        "touch a/sub a/pipe; touch -h a/link; mkdir new; mkfifo new/pipe; touch -d 2020-01-01 new/pipe new",
+        "mv a 0; for n in {0..8}; do mv $n $((n + 1)); done",
+        "mv a/pipe pipe; mv a/sub/deep a/other; mv a/sub b; mkdir b/new; gabion rm -r /v/$top/b",
+        "mv a b; mkdir a a/sub; rmdir b/sub/deep; mv b/pipe a/pipe",
+        "cd ..; mv $top moved-$top",
+    ];
+    for (top, change) in changes.into_iter().enumerate() {
+        run(&format!(
+            r#"top={top}; mkdir -p v/$top/a/sub/deep; cd v/$top; mkfifo a/pipe; ln -s sub a/link
+            was=$(state /v/$top); at=$(now); {change}; cd $M
+            gabion versions restore /v/$top --at $at --to /copy-$top; [ "$(state /copy-$top)" = "$was" ]
+            gabion versions restore /v/$top --at $at --delete; [ "$(state /v/$top)" = "$was" ]
+            [ -z "$(gabion versions restore /v/$top --at $at --delete -n)" ]"#
+        ));
+    }
+    // A directory that has forgotten its path stays.
+    run(
+        r#"mkdir -p v/lost/a/sub; cd v/lost; mv a 0; at=$(now); for n in {0..8}; do mv $n $((n + 1)); done
+        mkdir new; mv 9 new; was=$(state /v/lost)
+        gabion versions restore /v/lost --at $at --delete 2>&1 | grep 'is not known'; [ "$(state /v/lost)" = "$was" ]"#,
+    );
+}
+
+#[test]
+fn a_private_directory_closes_a_file_only_if_that_has_moved_there() {
+    needs!();
+    let cluster = Cluster::plan().masters(1).start();
+    let mount = Mount::start(&cluster, &[]);
+    let restores = r#"
+        is_back() { [ "$(state /$top)" = "$was" ]; [ f -ef private/sub/f ]; }
+        is_closed() { [ $(stat -c %a $1) = 600 ]; }
+        trash() { gabion trash restore /$top/f; }
+        snapshot() { gabion snapshot restore /$top/f@s; }"#;
+    let scripts = [
+        "rm f; trash; is_back; rm f; snapshot; is_back; rm f; snapshot; is_back",
+        "rm f private/sub/f; quiet trash restore -r /$top; is_back",
+        "rm f private/sub/f; quiet snapshot restore /$top@s; is_back",
+        "mv f private/sub/g; snapshot; is_closed f",
+        "mkdir -m 700 other; rm f; mv private/sub/f other; trash; is_closed f",
+        "mkdir -m 700 other; rm f; ln private/sub/f other; rm private/sub/f; snapshot; is_closed f",
+        "mv private/sub/f g; rm f; mv g private/sub/f; trash; is_closed f",
+        "chmod 755 private private/sub; rm f; chmod 700 private; trash; is_closed f",
+        "rm f; chmod 600 private/sub/f; trash; is_closed f",
+        // Neither the file nor the directory has an owner.
+        "echo text | gabion upload - /$top/g; gabion mkdir /$top/other; gabion chmod 700 /$top/other
+        echo newer | gabion upload -f - /$top/g; mv g other; gabion trash restore /$top/g --to /$top/g; is_closed g",
+        // The file that has replaced it becomes private after its directory has had many paths.
+        "for last in 5 9; do mkdir $last-0; echo old > $last-0/g; echo new > new; mv new $last-0/g
+            for n in $(seq $last); do mv $last-$((n - 1)) $last-$n; done
+            mv $last-$last/g private; gabion trash restore -p /$top/$last-0/g; is_closed $last-0/g
+        done",
+    ];
+    for (top, script) in scripts.into_iter().enumerate() {
+        mount.run(&format!(
+            "{FUNCTIONS}{restores}
+            top=top{top}; mkdir $top; cd $top; mkdir -m 700 private private/sub; echo text > f; ln f private/sub/f
+            was=$(state /$top); gabion snapshot create /$top@s
+            {script}"
+        ));
+    }
+}
+
+#[test]
 fn a_large_tree_comes_back_into_a_versioned_directory() {
     needs!();
     let cluster = Cluster::plan().masters(1).start();

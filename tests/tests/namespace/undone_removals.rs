@@ -1,9 +1,11 @@
 //! `gabion trash restore` finds what was lost, even after a rename or if versions keep it.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use gabion_client::procedures::restore::{self, Options, Removals, Source};
 use gabion_client::procedures::{Control, Event};
-use gabion_client::{ChangeOptions, ErrorCode, Ino, Precondition};
-use gabion_protocol::messages::master::{Edit, EditAction, FileTime, Mutation, MutationTimes};
+use gabion_client::{AttributeFilter, ChangeOptions, Client, ErrorCode, Ino, Precondition};
+use gabion_protocol::messages::master::{Computed, Edit, EditAction, FileTime, Mutation, MutationTimes};
 use gabion_protocol::permissions::Account;
 use gabion_tests::Cluster;
 use gabion_tests::cluster::fs_path;
@@ -107,6 +109,88 @@ fn what_versions_keep_comes_back_too() {
     put(&cluster, "/top/v/f", "bad");
     gabion(&cluster, &format!("trash restore -r --force /top --at {before}"));
     assert_eq!(gabion(&cluster, "cat /top/v/f"), "good");
+    // Without a time, it undoes the last operation, which may be itself.
+    put(&cluster, "/top/v/g", "first");
+    put(&cluster, "/top/v/g", "second");
+    put(&cluster, "/top/v/f", "bad");
+    for expected in ["good", "bad"] {
+        gabion(&cluster, "trash restore -r --force /top");
+        let contents = ["f", "g"].map(|name| gabion(&cluster, &format!("cat /top/v/{name}")));
+        assert_eq!(contents, [expected, "second"]);
+    }
+    cluster.assert_clean();
+}
+
+#[test]
+fn a_path_inside_a_numbered_directory_is_merged_into_an_existing_one() {
+    let cluster = Cluster::plan().masters(1).start();
+    let mut numbers = Vec::new();
+    for name in ["first", "second"] {
+        put(&cluster, &format!("/d/sub/{name}"), name);
+        numbers.push(cluster.runtime().block_on(Box::pin(async {
+            let client = connect(&cluster.access()).await;
+            client.stat(&fs_path("/d")).await.unwrap().ino.0
+        })));
+        gabion(&cluster, "rm -r /d");
+    }
+    put(&cluster, "/d/sub/new", "new");
+    gabion(&cluster, &format!("trash restore -r {}:/d/sub", numbers[0]));
+    assert_eq!(cluster.names("/d/sub"), ["first", "new"]);
+    cluster.assert_clean();
+}
+
+/// Plans a restore, and interrupts it after `steps` steps.
+async fn interrupt(client: &Client, source: &Source, options: &Options, steps: usize) {
+    let (control, taken) = (Control::new(), AtomicUsize::new(1));
+    let plan = restore::plan(client, source, options, &control).await.unwrap();
+    let cancelling = control.clone();
+    let stopping = control.on_event(move |event| {
+        if matches!(event, Event::FileAdvanced { .. }) && taken.fetch_add(1, Ordering::Relaxed) >= steps {
+            cancelling.cancel();
+        }
+    });
+    assert_eq!(plan.apply(&stopping).await.unwrap_err().code(), ErrorCode::Interrupted);
+}
+
+#[test]
+fn an_interrupted_restore_keeps_the_times_of_directories() {
+    let cluster = Cluster::plan().masters(1).start();
+    // More files than one round of a restore takes
+    let files = Vec::from_iter((0..100).map(|number| fs_path(&format!("/d/sub/{number}"))));
+    let directories = ["/d/sub", "/d"].map(fs_path);
+    cluster.runtime().block_on(Box::pin(async {
+        let client = connect(&cluster.access()).await;
+        let times = async || {
+            let mut times = Vec::new();
+            for path in &directories {
+                let filter = AttributeFilter::computed::<&str>(&[Computed::Posix], []);
+                let found = client.at(Ino::ROOT).stat(path, filter).await.unwrap();
+                times.push(found.posix.unwrap().modified);
+            }
+            times
+        };
+        client.create_dir_all(&directories[0]).await.unwrap();
+        for path in &files {
+            client.put_if(path, vec![1], Precondition::Absent).await.unwrap();
+        }
+        let before = times().await;
+        for path in files.iter().chain(&directories) {
+            let names = client.at(Ino::ROOT);
+            names.move_to_trash(path, ChangeOptions::default()).await.unwrap();
+        }
+        let (path, which) = (fs_path("/d"), Removals::Last);
+        interrupt(&client, &Source::Removals { path, which }, &Options::default(), 3).await;
+        let source = Source::Removals {
+            path: fs_path("/d"),
+            which,
+        };
+        let plan = restore::plan(&client, &source, &Options::default(), &Control::new())
+            .await
+            .unwrap();
+        assert!(plan.apply(&Control::new()).await.unwrap().files > 0);
+        assert_eq!(times().await, before);
+    }));
+    assert_eq!(cluster.names("/d/sub").len(), files.len());
     cluster.assert_clean();
 }
 
@@ -115,10 +199,13 @@ fn a_forced_restore_continues_after_an_interruption_and_can_then_be_undone() {
     let cluster = Cluster::plan().masters(1).start();
     let mut access = cluster.access();
     access.key_file = cluster.path().join("operator.key");
+    gabion(&cluster, "mkdir /versioned");
+    gabion(&cluster, "versions enable /versioned");
     let since_ms = gabion_protocol::process::wall_ms();
     let since = format!(" --at {}", gabion_protocol::text::exact_time(since_ms));
     for (top, which, at) in [
         ("/last", Removals::Last, ""),
+        ("/versioned/last", Removals::Last, ""),
         ("/since", Removals::Since(since_ms), since.as_str()),
     ] {
         // A file that shrinks comes back before one that grows, so the interruption falls between them.
@@ -142,15 +229,7 @@ fn a_forced_restore_continues_after_an_interruption_and_can_then_be_undone() {
                 }
             }
             let (path, options) = (fs_path(top), Options::default().force(true));
-            let (source, control) = (Source::Removals { path, which }, Control::new());
-            let plan = restore::plan(&client, &source, &options, &control).await.unwrap();
-            let cancelling = control.clone();
-            let stopping = control.on_event(move |event| {
-                if matches!(event, Event::FileAdvanced { .. }) {
-                    cancelling.cancel();
-                }
-            });
-            assert_eq!(plan.apply(&stopping).await.unwrap_err().code(), ErrorCode::Interrupted);
+            interrupt(&client, &Source::Removals { path, which }, &options, 1).await;
         }));
         assert_eq!(contents(), ["1", "333"], "{top}");
         gabion(&cluster, &format!("trash restore -r --force {top}{at}"));

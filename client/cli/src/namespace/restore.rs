@@ -65,6 +65,10 @@ pub(crate) async fn from_trash(context: &Context, restore: TrashRestore) -> Resu
                     which: Removals::With(*ino),
                 }
             }
+            TrashRef::Through { path, ino } if restore.recursive => Source::Removals {
+                path: path.clone(),
+                which: Removals::With(*ino),
+            },
             _ => Source::Trash(what.clone()),
         };
         let options = Options::default()

@@ -4,7 +4,7 @@ use futures_util::{StreamExt as _, stream};
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::messages::master::{EditAction, Op};
 
-use super::comparison::{AT_ONCE, Origin, UNFINISHED, is_unfinished, known, links};
+use super::comparison::{AT_ONCE, Origin, UNFINISHED, is_unfinished, known, links, special};
 use super::steps::Link;
 use super::{Act, Report, Restore, Step};
 use crate::base::error::Context as _;
@@ -277,6 +277,13 @@ impl Restore {
         if !is_moved && !wanted.entry.is_directory() {
             self.set_times(update, wanted);
         }
+        // A directory gets its time before its entries too. The masters keep that while they put those back.
+        let takes_time =
+            is_moved && wanted.entry.children == 0 || !is_moved && !matches!(step.origin, Origin::Stored(_));
+        if step.act == Act::Make && takes_time && self.client.is_upgraded() {
+            self.set_times(update, wanted);
+            update.modified_ms = None;
+        }
         if step.path == self.target {
             let extra = self.extra.clone();
             (update.mode, update.modified_ms) = (
@@ -330,6 +337,10 @@ impl Restore {
                 };
                 return Ok(Some(copy.entry.ino));
             }
+            (_, None) if let Some(kind) = special(wanted) => EditAction::CreateSpecial {
+                kind,
+                mode: wanted.entry.mode.into(),
+            },
             (origin, None) => {
                 let changes = &mut options.attributes.changes;
                 if let (Origin::Stored(stored), Some(_)) = (origin, &wanted.settings) {

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gabion_protocol::messages::master::MetadataRead;
 use gabion_protocol::permissions::{Account, Permissions, READ, SEARCH, WRITE};
 
 use super::comparison::{Comparison, Origin, above, all, known, links};
@@ -92,12 +91,7 @@ pub(super) async fn run(of: &Comparison<'_>, steps: &[Step]) -> Result<(), Error
 async fn distinct_bytes(of: &Comparison<'_>, directory: Ino) -> Result<u64, Error> {
     let (mut pending, mut files) = (vec![directory], BTreeMap::new());
     while let Some(directory) = pending.pop() {
-        for Metadata { entry, .. } in of
-            .list((directory, &FsPath::root()), |after| MetadataRead::ListTrashed {
-                after,
-            })
-            .await?
-        {
+        for Metadata { entry, .. } in of.list_trashed(directory).await? {
             match entry.is_directory() {
                 true => pending.push(entry.ino),
                 false => _ = files.insert(entry.ino, entry.length),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use gabion_protocol::access::hidden::MARKER_OPERATION;
 use gabion_protocol::access::s3::{BUCKET_PREFIX, CREATED, OBJECT_ACL};
-use gabion_protocol::messages::master::{Computed, MetadataRead, Response};
+use gabion_protocol::messages::master::{Computed, MetadataRead, Response, SpecialFile};
 use gabion_protocol::permissions::{ACCESS_ACL, Guard, OWNER_BITS, PastAccess, Permissions};
 use gabion_protocol::text::printable;
 
@@ -58,7 +58,7 @@ pub(super) enum Origin {
     Opened(TrashRef),
     /// It is a version at this path in a snapshot, and has this many newer ones.
     Version(FsPath, usize),
-    /// Only its description is left, which suffices for a directory or a symlink.
+    /// Only its description is left, which suffices for a directory, a symlink or a special file.
     Described,
     /// It is a directory of which nothing is known.
     Unknown,
@@ -99,10 +99,9 @@ impl Old {
         matches!(self.origin, Origin::Stored(_)) && self.found.version_info().is_some_and(|info| info.is_old)
     }
 
-    /// Returns the closed directories that were above it then, and those that are above its inode now.
+    /// Returns the closed directories that were above it then, and those that have been put above its inode since.
     pub(super) fn guards(&self) -> impl Iterator<Item = &Guard> {
-        // The masters put this guard in place of directories that earlier releases did not record.
-        let unknown = Guard::only(&self.found.attributes.owner);
+        let unknown = Guard::unknown(&self.found.attributes.owner);
         let is_placed =
             matches!(&self.origin, Origin::Stored(stored) if stored.is_in_snapshot()) && self.last.is_some();
         let past = self.found.past.iter();
@@ -110,7 +109,9 @@ impl Old {
             .clone()
             .flat_map(|past| &past.then)
             .map(|guard| (guard, !self.is_version()));
-        let now = past.flat_map(|past| &past.now).map(move |guard| (guard, is_placed));
+        let now = past
+            .flat_map(|past| past.now.iter().filter(|guard| !past.linked.contains(guard)))
+            .map(move |guard| (guard, is_placed));
         then.chain(now)
             .filter(move |(guard, is_known)| *is_known || **guard != unknown)
             .map(|(guard, _)| guard)
@@ -203,6 +204,10 @@ pub(super) fn links(found: &Metadata) -> u64 {
         .posix
         .filter(|_| !found.entry.is_directory())
         .map_or(1, |posix| posix.links)
+}
+
+pub(super) fn special(found: &Metadata) -> Option<SpecialFile> {
+    found.posix?.special
 }
 
 /// Turns the error for something that does not exist, or that the key may not see, into `None`.
@@ -312,6 +317,11 @@ impl<'a> Comparison<'a> {
                 return Ok(entries);
             }
         }
+    }
+
+    pub(super) async fn list_trashed(&self, directory: Ino) -> Result<Vec<Metadata>, Error> {
+        let read = |after| MetadataRead::ListTrashed { after };
+        self.list((directory, &FsPath::root()), read).await
     }
 
     /// Returns the depth and the settings of the versioned directory above `path`.
@@ -442,7 +452,6 @@ impl<'a> Comparison<'a> {
         let Some(Old { found, origin, .. }) = &pair.old else {
             return Ok((false, None));
         };
-        let special = |found: &Metadata| found.posix.and_then(|posix| posix.special);
         let is_same = match (&pair.present, origin) {
             (Some(present), _) if present.entry.is_directory() => found.entry.is_directory(),
             (Some(present), Origin::Stored(stored)) if !self.always_copies && special(found) == special(present) => {

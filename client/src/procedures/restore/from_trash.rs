@@ -4,11 +4,12 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_protocol::limits::DEPTH_MAX;
-use gabion_protocol::messages::master::{HistoryPart, MetadataRead, Query, Response, TrashCause, TrashOrigin};
+use gabion_protocol::messages::master::{HistoryPart, Query, Response, TrashCause, TrashOrigin};
 use gabion_protocol::previous::removed_directories;
 
 use super::Removals;
 use super::comparison::{Comparison, Old, Origin, Pair, Replaces, above, all, known, rebase};
+use super::from_versions::Lost;
 use super::unfinished::{Undoing, rival_paths};
 use crate::base::error::{Context as _, unpack};
 use crate::versions::split_version_position;
@@ -125,8 +126,19 @@ impl Comparison<'_> {
         } else {
             None
         };
-        let mut removals = self.removals_since(at_ms.unwrap_or(i64::MIN)).await?;
+        let mut removals = self.removals_since(path, at_ms.unwrap_or(i64::MIN)).await?;
         let is_gone = self.stat(path).await?.is_none();
+        let (continued, mut named) = (self.unfinished_choice(which).await?, None);
+        if let Removals::With(ino) = which {
+            named = Some(ino);
+            if continued.is_none() && removals.iter().all(|(entry, _)| entry.id.ino != ino) {
+                // The number is that of a directory above the path.
+                let path = path.clone();
+                let entry = self.client.trash_entry(&TrashRef::Through { path, ino }).await?;
+                named = Some(entry.id.ino);
+                removals.push(self.by_place(entry));
+            }
+        }
         if (is_gone || self.options.force && at_ms.is_some())
             && let Some(within) = self.find_within(path, at_ms).await?
             && removals.iter().all(|(entry, _)| entry.id.ino != within.0.id.ino)
@@ -148,25 +160,20 @@ impl Comparison<'_> {
         );
         let freed = BTreeSet::from_iter(freed.into_iter().filter(|_| at_ms.is_some()));
         let is_freed = |path: &FsPath| freed.contains(path) || above(path).any(|above| freed.contains(&above));
-        let is_wanted = |entry: &TrashEntry| self.options.force || which == Removals::With(entry.id.ino);
+        let is_wanted = |entry: &TrashEntry| self.options.force || named == Some(entry.id.ino);
         removals.retain(|(entry, _)| match is_directory_record(entry) {
             true => is_wanted(entry) && self.is_in_place(),
             false => is_wanted(entry) || was_removed(entry) || is_freed(&entry.path),
         });
         removals.sort_by_key(|removal| Reverse(order(removal)));
-        let continued = self.unfinished_choice(which).await?;
         match (&continued, which) {
             (Some(undoing), _) => removals.retain(|(entry, _)| undoing.includes(which, entry)),
             (None, Removals::Last) => keep_operation(&mut removals, |entry| is_gone && entry.path == *path),
-            (None, Removals::With(ino)) => keep_operation(&mut removals, |entry| entry.id.ino == ino),
+            (None, Removals::With(_)) => keep_operation(&mut removals, |entry| named == Some(entry.id.ino)),
             (None, Removals::All | Removals::Since(_)) => {}
         }
         let versions = self.removed_versions(which, &mut removals, continued.as_ref()).await?;
-        let begun = removals.first().filter(|_| self.keeps_choice()).map(|(last, _)| {
-            let times = removals.iter().map(|(entry, _)| entry.removed_ms);
-            let times = times.chain(versions.iter().map(|(.., removed_ms)| *removed_ms));
-            Undoing::new(which, times.fold(last.removed_ms, i64::min), last)
-        });
+        let begun = Undoing::new(which, &removals, &versions).filter(|_| self.keeps_choice());
         let records = Vec::from_iter(removals.extract_if(.., |(entry, _)| is_directory_record(entry)));
         self.follow_renames(&mut removals).await?;
         if let Some(undoing) = &continued {
@@ -184,8 +191,8 @@ impl Comparison<'_> {
         );
         let mut state = self.describe_removals(Vec::from_iter(chosen.into_values())).await?;
         self.add_records(&mut state, records).await?;
-        for (path, old, removed_ms) in versions {
-            times.entry(path.clone()).or_insert((KeptIn::Versions, removed_ms));
+        for Lost { path, old, when, .. } in versions {
+            times.entry(path.clone()).or_insert((KeptIn::Versions, when.0));
             state.entry(path).or_insert(Some(old));
         }
         for loss in self.client.trash_losses(path).await? {
@@ -336,14 +343,14 @@ impl Comparison<'_> {
         Ok(found.filter(|found| found.entry.ino == ino).map(|found| (path, found)))
     }
 
-    /// Returns the entries that have left the source since `at_ms`.
-    pub(super) async fn removals_since(&self, at_ms: i64) -> Result<Vec<Removal>, Error> {
-        let mut entries = self.client.trash_below(&[&self.source]).await?;
+    /// Returns the entries that have left `top` since `at_ms`.
+    pub(super) async fn removals_since(&self, top: &FsPath, at_ms: i64) -> Result<Vec<Removal>, Error> {
+        let mut entries = self.client.trash_below(&[top]).await?;
         if self.client.is_upgraded() {
             // The directory may have had other paths when it lost some of them. If it is gone, the trash knows those.
             let mut former_names = Vec::new();
             for part in [HistoryPart::Snapshots(None), HistoryPart::Trash(None)] {
-                let history = known(self.client.history_page(&self.source, part).await)?;
+                let history = known(self.client.history_page(top, part).await)?;
                 former_names.extend(history.into_iter().flat_map(|(_, page)| page.former_names));
             }
             for former in former_names {
@@ -352,8 +359,8 @@ impl Comparison<'_> {
                         .origin
                         .as_ref()
                         .is_some_and(|origin| origin.revision <= former.until);
-                    if is_earlier && entry.path != former.path && !self.source.holds(&entry.path) {
-                        entry.path = rebase(&entry.path, &former.path, &self.source)?;
+                    if is_earlier && entry.path != former.path && !top.holds(&entry.path) {
+                        entry.path = rebase(&entry.path, &former.path, top)?;
                         entries.push(entry);
                     }
                 }
@@ -413,7 +420,7 @@ impl Comparison<'_> {
     }
 
     /// Names what `removed` had at `path`. The masters of the previous release can find that only by its time.
-    fn inside(&self, removed: &TrashEntry, path: FsPath) -> TrashRef {
+    pub(super) fn inside(&self, removed: &TrashEntry, path: FsPath) -> TrashRef {
         let (ino, at_ms) = (removed.id.ino, Some(removed.removed_ms));
         match self.client.is_upgraded() {
             true => TrashRef::Through { path, ino },
@@ -421,14 +428,17 @@ impl Comparison<'_> {
         }
     }
 
-    pub(super) async fn describe_removals(
-        &self,
-        removals: Vec<Removal>,
-    ) -> Result<BTreeMap<FsPath, Option<Old>>, Error> {
-        let found = all(Vec::from_iter(
-            removals.iter().map(|(entry, _)| self.inode(entry.id.ino)),
-        ))
-        .await?;
+    pub(super) async fn describe_removal(&self, (entry, reference): Removal) -> Result<Old, Error> {
+        let mut found = self.inode(entry.id.ino).await?;
+        // Earlier releases did not record the directories above an entry.
+        found.past.take_if(|_| entry.origin.is_none());
+        let origin = Origin::Trash(reference, entry.origin.and_then(|origin| origin.original));
+        Ok(Old::new(found, origin))
+    }
+
+    async fn describe_removals(&self, removals: Vec<Removal>) -> Result<BTreeMap<FsPath, Option<Old>>, Error> {
+        let found = removals.iter().map(|removal| self.describe_removal(removal.clone()));
+        let found = all(Vec::from_iter(found)).await?;
         // A directory that was emptied entry by entry gets the time that it had before the first of them.
         let mut origins = Vec::from_iter(removals.iter().filter_map(|(entry, _)| entry.origin.as_ref()));
         origins.sort_by_key(|origin| Reverse(origin.revision));
@@ -437,14 +447,11 @@ impl Comparison<'_> {
                 .into_iter()
                 .map(|origin| (origin.directory, origin.directory_modified)),
         );
-        let describe = |((entry, reference), mut found): (Removal, Metadata)| {
-            if let (Some(posix), Some(Some(time))) = (&mut found.posix, times.get(&entry.id.ino)) {
+        let describe = |((entry, _), mut old): (Removal, Old)| {
+            if let (Some(posix), Some(Some(time))) = (&mut old.found.posix, times.get(&entry.id.ino)) {
                 posix.modified = *time;
             }
-            // Earlier releases did not record the directories above an entry.
-            found.past.take_if(|_| entry.origin.is_none());
-            let origin = Origin::Trash(reference, entry.origin.and_then(|origin| origin.original));
-            (entry.path, Some(Old::new(found, origin)))
+            (entry.path, Some(old))
         };
         Ok(removals.into_iter().zip(found).map(describe).collect())
     }
@@ -547,11 +554,7 @@ impl Comparison<'_> {
                     "finish the upgrade, or restore it with --to PATH",
                 ));
             }
-            let entries = self
-                .list((entry.ino, &FsPath::root()), |after| MetadataRead::ListTrashed {
-                    after,
-                })
-                .await?;
+            let entries = self.list_trashed(entry.ino).await?;
             let paths = entries
                 .iter()
                 .map(|found| path.join(&found.entry.name))

@@ -7,13 +7,13 @@ use gabion_protocol::access::hidden::MARKER_OPERATION;
 use gabion_protocol::messages::master::HistoryPart;
 
 use super::Removals;
-use super::comparison::{Comparison, Old, Origin, Replaces, above, filter, known, rebase};
-use super::from_trash::{PAUSE_MS, Removal, is_directory_record, order, revision};
-use super::unfinished::Undoing;
+use super::comparison::{Comparison, Old, Origin, Replaces, above, filter, known};
+use super::from_trash::{PAUSE_MS, Removal, revision};
+use super::unfinished::{Undoing, operation_of};
 use crate::procedures::tree::lookup::is_absent;
 use crate::procedures::tree::place::remote_below;
 use crate::versions::{VERSIONS_DIRECTORY, VersionId, VersionPage, Versioning, archived_path, existed_since_ms};
-use crate::{Error, ErrorCode, FsPath, Ino, KeptIn, KeyQuery, Metadata, Walk};
+use crate::{Entry, Error, ErrorCode, FsPath, Ino, KeptIn, KeyQuery, Metadata};
 
 fn is_marker(version: &Metadata) -> bool {
     version.version_info().is_some_and(|info| info.is_marker)
@@ -60,10 +60,43 @@ fn stored(root: &FsPath, path: &FsPath, version: &Metadata, versions: &[Metadata
     };
     let is_comparable = |last: &&Metadata| !is_marker(last) && last.entry.is_file() == version.entry.is_file();
     let last = versions.iter().find(is_comparable).cloned().map(Box::new);
-    Ok(Old {
-        last,
-        ..Old::new(version.clone(), Origin::Stored(at))
-    })
+    let mut old = Old::new(version.clone(), Origin::Stored(at));
+    old.found
+        .attributes
+        .extended
+        .retain(|(name, _)| name != MARKER_OPERATION);
+    Ok(Old { last, ..old })
+}
+
+/// Returns the operation that has removed or replaced the `earlier` one of two neighbouring versions.
+fn operation([later, earlier]: &[Metadata; 2]) -> Option<u64> {
+    let bytes = if is_marker(later) { later } else { earlier }.attribute(MARKER_OPERATION)?;
+    Some(u64::from_be_bytes(bytes.try_into().ok()?))
+}
+
+/// Returns the last removal or replacement among a file's `versions`, and the version from before it. With `whole`, that is the one from
+/// before all changes of the same operation.
+fn last_change(versions: &[Metadata], whole: bool) -> Option<(&[Metadata; 2], &Metadata)> {
+    let mut changes = versions.array_windows().filter(|[_, earlier]| !is_marker(earlier));
+    let last = changes.next()?;
+    let mut first = last;
+    while let Some(change) = changes
+        .next()
+        .filter(|change| whole && operation(change) == operation(last))
+        && existed_since_ms(&first[0]).saturating_sub(existed_since_ms(&change[0])) <= PAUSE_MS
+    {
+        first = change;
+    }
+    Some((last, &first[1]))
+}
+
+/// A versioned file that was removed or replaced.
+pub(super) struct Lost {
+    pub(super) path: FsPath,
+    pub(super) old: Old,
+    /// The time of the loss, and the revision that orders the losses of one millisecond.
+    pub(super) when: (i64, u64),
+    pub(super) operation: Option<u64>,
 }
 
 impl Comparison<'_> {
@@ -204,8 +237,8 @@ impl Comparison<'_> {
                 "{path} may have had other permissions or attributes at that time; only snapshots keep such changes"
             ));
         }
-        self.add_from_trash(&mut state, displaced, at_ms).await?;
-        self.add_unversioned(&mut state, &root, &directories, at_ms).await?;
+        self.add_displaced(&mut state, displaced, at_ms).await?;
+        self.add_unversioned(&mut state, &root, directories, at_ms).await?;
         self.add_forgotten_directories(&mut state, at_ms, Some(at_ms)).await?;
         if state.values().all(Option::is_none)
             && !self
@@ -230,137 +263,59 @@ impl Comparison<'_> {
         self.open_trees().await
     }
 
-    /// Adds what has gone to the trash since `at_ms`, because no version keeps it. `displaced` has the paths whose null version may
-    /// be there, each with the modification time of its best numbered version.
-    async fn add_from_trash(
+    /// Adds the null versions that have gone to the trash since `at_ms`. `displaced` has the paths whose null version may be there, each
+    /// with the modification time of its best numbered version.
+    async fn add_displaced(
         &self,
         state: &mut BTreeMap<FsPath, Option<Old>>,
         displaced: Vec<(FsPath, Option<i64>)>,
         at_ms: i64,
     ) -> Result<(), Error> {
-        let mut removals = self.removals_since(at_ms).await?;
-        removals.retain(|(removed, _)| {
-            let has_data = removed.entry.length > 0 && removed.entry.target().is_none();
-            !has_data && !is_directory_record(removed) && state.get(&removed.path).is_none_or(Option::is_none)
-        });
-        // A path keeps the last of its entries, which must be the first removal.
-        removals.sort_by_key(|removal| Reverse(order(removal)));
         for (path, version_ms) in displaced {
+            let fits =
+                |entry: &Entry| entry.is_file() && Some(entry.modified_ms) > version_ms && entry.modified_ms <= at_ms;
             let first = self.find_within(&path, Some(at_ms)).await?;
-            removals.extend(
-                first.filter(|(removed, _)| removed.entry.is_file() && Some(removed.entry.modified_ms) > version_ms),
-            );
-        }
-        removals.retain(|(removed, _)| removed.entry.modified_ms <= at_ms);
-        for (path, mut old) in self.describe_removals(removals).await? {
-            // A restore to another path leaves the trash as it is.
-            match old.as_mut().filter(|_| !self.is_in_place()) {
-                Some(old) if old.found.entry.is_file() => {
-                    self.warn(&format!(
-                        "only the trash has {path} as it was at that time; use `gabion trash restore --to`"
-                    ));
-                    continue;
-                }
-                Some(old) => old.origin = Origin::Described,
-                None => {}
-            }
-            state.insert(path, old);
-        }
-        Ok(())
-    }
-
-    /// Adds the present entries that have no versions, such as directories. Their modification time tells whether they existed at
-    /// `at_ms`. The `directories` did in any case. `root` is the versioned directory.
-    async fn add_unversioned(
-        &self,
-        state: &mut BTreeMap<FsPath, Option<Old>>,
-        root: &FsPath,
-        directories: &BTreeSet<FsPath>,
-        at_ms: i64,
-    ) -> Result<(), Error> {
-        // Versions move with their versioned directory, so only the renames inside it count.
-        let root_then = self.path_at(root, at_ms).await?;
-        let mut walk = Walk::new(self.client.clone(), self.source.clone());
-        while let Some(next) = walk.next().await {
-            let Some((path, entry)) = known(next)? else { continue };
-            let mut existed = entry.modified_ms <= at_ms || directories.contains(&path);
-            if existed
-                && entry.is_directory()
-                && let Some(root_then) = &root_then
-            {
-                let then = self.path_at(&path, at_ms).await?.filter(|then| root_then.holds(then));
-                let then = then.map(|then| rebase(&then, root_then, root)).transpose()?;
-                existed = then.as_ref() == Some(&path) || directories.contains(&path);
-                if let Some(then) = then.filter(|then| *then != path && self.source.holds(then))
-                    && state.get(&then).is_none_or(Option::is_none)
-                    && let Some(found) = self.stat(&path).await?
-                {
-                    state.insert(then, Some(Old::new(found, Origin::Described)));
-                }
-            }
-            if entry.is_file() && entry.length > 0 || state.contains_key(&path) || existed && self.is_in_place() {
-                continue;
-            }
-            let has_versions =
-                |found: &Metadata| entry.is_file() && found.posix.is_none_or(|posix| posix.special.is_none());
-            let Some(found) = self.stat(&path).await?.filter(|found| !has_versions(found)) else {
-                continue;
-            };
-            match (existed, entry.is_directory()) {
-                (true, true) => drop(state.insert(path, Some(Old::new(found, Origin::Described)))),
-                (true, false) => drop(state.insert(path.clone(), Some(Old::new(found, Origin::Stored(path))))),
-                (false, _) if self.options.delete => drop(state.insert(path, None)),
-                (false, _) => {}
+            if let Some(removal) = first.filter(|(removed, _)| fits(&removed.entry)) {
+                self.insert_unversioned(state, path, self.describe_removal(removal).await?);
             }
         }
         Ok(())
     }
 
-    /// Returns the path that the entry at `path` had at `at_ms`, if that is known.
-    async fn path_at(&self, path: &FsPath, at_ms: i64) -> Result<Option<FsPath>, Error> {
-        if !self.client.is_upgraded() {
-            return Ok(None);
-        }
-        let answer = known(self.client.history_page(path, HistoryPart::PathAt(at_ms)).await)?;
-        Ok(answer.and_then(|(_, page)| page.path_then))
-    }
-
-    /// Returns the versioned files that `which` removals have taken from the source, each with the time of its removal. If those
-    /// make up a later operation than the `removals` in the trash, it clears them. A `continued` restore keeps its operation.
+    /// Returns the versioned files that `which` removals have taken from the source, from the newest on. If those make up a later
+    /// operation than the `removals` in the trash, it clears them. A `continued` restore keeps its operation.
     pub(super) async fn removed_versions(
         &self,
         which: Removals,
         removals: &mut Vec<Removal>,
         continued: Option<&Undoing>,
-    ) -> Result<Vec<(FsPath, Old, i64)>, Error> {
+    ) -> Result<Vec<Lost>, Error> {
         let roots = match self.versioned_directory().await? {
             Some((root, _)) => vec![root],
             None => self.versioned_below().await?,
         };
-        let (mut removed, mut has_replaced) = (Vec::new(), false);
+        let (mut removed, force) = (Vec::new(), self.options.force);
         for root in &roots {
             let mut choose = |path: FsPath, versions: &[Metadata]| {
-                let [newest, previous, ..] = versions else {
+                let is_removed =
+                    matches!(versions, [newest, previous, ..] if is_marker(newest) && !is_marker(previous));
+                let whole = force && matches!(which, Removals::Last | Removals::With(_));
+                let Some((change, before)) = last_change(versions, whole) else {
                     return Ok(());
                 };
-                let then = match which {
-                    Removals::Since(at_ms) if self.options.force => pick(versions, at_ms, false).0,
-                    _ => None,
+                let version = match which {
+                    Removals::Since(at_ms) if force => pick(versions, at_ms, false).0.or(is_removed.then_some(before)),
+                    _ => (is_removed || force && operation(change).is_some()).then_some(before),
                 };
-                let last = (is_marker(newest) && !is_marker(previous)).then_some(previous);
-                if let Some(version) = then.or(last).filter(|version| is_old(version)) {
-                    let operation = newest
-                        .attribute(MARKER_OPERATION)
-                        .and_then(|bytes| bytes.try_into().ok());
-                    let old = stored(root, &path, version, versions)?;
-                    // The revision orders the removals of one millisecond.
-                    let when = (
-                        existed_since_ms(newest),
-                        newest.revision.map_or(0, |revision| revision.changed),
-                    );
-                    removed.push((when, operation.map(u64::from_be_bytes), path, old));
+                if let Some(version) = version.filter(|version| is_old(version)) {
+                    let revision = change[0].revision.map_or(0, |revision| revision.changed);
+                    removed.push(Lost {
+                        old: stored(root, &path, version, versions)?,
+                        path,
+                        when: (existed_since_ms(&change[0]), revision),
+                        operation: operation(change),
+                    });
                 }
-                has_replaced |= !is_marker(newest) && !is_marker(previous);
                 Ok(())
             };
             let mut top = root;
@@ -372,43 +327,35 @@ impl Comparison<'_> {
                 self.warn("versions keep the files that were removed there, and this key may not read those");
             }
         }
-        if self.options.force && matches!(which, Removals::Last | Removals::All) && has_replaced {
-            self.warn("versions do not record which operation has replaced a file; to undo that too, use --at TIME");
-        }
-        removed.sort_by_key(|(when, ..)| Reverse(*when));
-        let operation = |(entry, _): &Removal| entry.origin.as_ref().map(|origin| origin.operation);
+        removed.sort_by_key(|lost| Reverse(lost.when));
         let mut last = removals
             .first()
-            .map(|removal| (removal.0.removed_ms, operation(removal)));
+            .map(|(entry, _)| (entry.removed_ms, operation_of(entry)));
         if let Some(undoing) = continued {
             last = Some((undoing.first_ms, undoing.operation));
-        } else if let Some((when, operation, ..)) = removed.iter().find(|(_, operation, ..)| operation.is_some())
+        } else if let Some(lost) = removed.iter().find(|lost| lost.operation.is_some())
             && which == Removals::Last
             && removals
                 .first()
-                .is_none_or(|(entry, _)| (entry.removed_ms, revision(entry)) < *when)
+                .is_none_or(|(entry, _)| (entry.removed_ms, revision(entry)) < lost.when)
         {
-            if last.is_some_and(|(_, other)| other != *operation) {
+            if last.is_some_and(|(_, other)| other != lost.operation) {
                 removals.clear();
             }
-            last = Some((when.0, *operation));
+            last = Some((lost.when.0, lost.operation));
         }
         let first_ms = removals.last().map_or(i64::MAX, |(entry, _)| entry.removed_ms);
-        removed.retain(|((removed_ms, _), operation, ..)| match (which, &mut last) {
-            (Removals::Since(at_ms), _) => *removed_ms >= at_ms,
-            (Removals::All, _) => operation.is_some(),
+        removed.retain(|Lost { when, operation, .. }| match (which, &mut last) {
+            (Removals::Since(at_ms), _) => when.0 >= at_ms,
+            (Removals::All, _) => operation.is_some() && continued.is_none_or(|undoing| when.1 <= undoing.last),
             (_, Some((since_ms, wanted))) if *wanted == *operation => {
-                let belongs = (*since_ms).min(first_ms).saturating_sub(*removed_ms) <= PAUSE_MS;
-                *since_ms = if belongs { *removed_ms } else { *since_ms };
+                let belongs = (*since_ms).min(first_ms).saturating_sub(when.0) <= PAUSE_MS;
+                *since_ms = if belongs { when.0 } else { *since_ms };
                 belongs
             }
             _ => false,
         });
-        Ok(Vec::from_iter(
-            removed
-                .into_iter()
-                .map(|((removed_ms, _), _, path, old)| (path, old, removed_ms)),
-        ))
+        Ok(removed)
     }
 
     /// Returns the versioned directory at or above the source.

@@ -27,6 +27,7 @@ mod narrowing;
 mod request;
 mod steps;
 mod unfinished;
+mod unversioned;
 
 use std::collections::BTreeMap;
 

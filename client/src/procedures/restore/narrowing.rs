@@ -129,10 +129,7 @@ impl<'a> Narrowing<'a> {
     /// Names the first entry that was narrowed.
     pub(super) fn warn(&self, of: &Comparison<'_>) {
         if let Some((path, old, new)) = self.narrowed.first() {
-            let more = match self.narrowed.len() - 1 {
-                0 => String::new(),
-                count => format!(" and {count} more"),
-            };
+            let more = and_more(self.narrowed.len());
             let modes = if old == new {
                 String::new()
             } else {
@@ -142,6 +139,14 @@ impl<'a> Narrowing<'a> {
                 "the old permissions of {path}{modes}{more} might reopen access; to get them, use --old-permissions"
             ));
         }
+    }
+}
+
+/// Returns what follows the first of `count` paths in a message.
+pub(super) fn and_more(count: usize) -> String {
+    match count {
+        0 | 1 => String::new(),
+        _ => format!(" and {} more", count - 1),
     }
 }
 

@@ -47,7 +47,7 @@ pub enum Source {
 pub enum Removals {
     /// Those of the last operation, such as one `rm -r`.
     Last,
-    /// Those of the operation that has removed the entry with this id.
+    /// Those of the operation that has removed the entry with this id, which may be a directory above the path.
     With(Ino),
     /// The newest one of each path.
     All,

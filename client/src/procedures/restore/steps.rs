@@ -246,7 +246,8 @@ impl<'a> Planner<'a> {
         let link = leader.cloned().map(Link::Restored).or(live);
         // Before the upgrade is finished, the masters do not keep what is replaced.
         let replaces = |present: &&Metadata| {
-            let fits = present.entry.is_file() || !old.found.entry.is_file() || matches!(old.origin, Origin::Trash(..));
+            let is_copied = present.entry.is_file() && old.origin != Origin::Described;
+            let fits = is_copied || !old.found.entry.is_file() || matches!(old.origin, Origin::Trash(..));
             fits && !is_directory && !present.entry.is_directory() && link.is_none() && of.client.is_upgraded()
         };
         let replaced = present.filter(replaces);

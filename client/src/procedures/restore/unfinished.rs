@@ -9,7 +9,8 @@ use gabion_protocol::process::wall_ms;
 use serde::{Deserialize, Serialize};
 
 use super::comparison::{Comparison, above, all, known};
-use super::from_trash::revision;
+use super::from_trash::{Removal, revision};
+use super::from_versions::Lost;
 use super::{Removals, Restore};
 use crate::{AttributeChange, AttributeFilter, ChangeOptions, Error, FsPath, Ino, TrashEntry};
 
@@ -28,7 +29,7 @@ pub(super) struct Undoing {
     /// The time of the first removal.
     pub(super) first_ms: i64,
     /// The revision of the last removal.
-    last: u64,
+    pub(super) last: u64,
     /// The operation of the last removal.
     pub(super) operation: Option<u64>,
 }
@@ -42,7 +43,7 @@ fn request_of(which: Removals) -> String {
     }
 }
 
-fn operation_of(entry: &TrashEntry) -> Option<u64> {
+pub(super) fn operation_of(entry: &TrashEntry) -> Option<u64> {
     entry.origin.as_ref().map(|origin| origin.operation)
 }
 
@@ -54,14 +55,19 @@ pub(super) fn rival_paths(path: &FsPath, which: Removals) -> Vec<FsPath> {
 }
 
 impl Undoing {
-    pub(super) fn new(which: Removals, first_ms: i64, last: &TrashEntry) -> Self {
-        Self {
+    /// Describes the choice of `removals` and `versions`, which are sorted from the newest on.
+    pub(super) fn new(which: Removals, removals: &[Removal], versions: &[Lost]) -> Option<Self> {
+        let removals = removals
+            .iter()
+            .map(|(entry, _)| ((entry.removed_ms, revision(entry)), operation_of(entry)));
+        let all = removals.chain(versions.iter().map(|lost| (lost.when, lost.operation)));
+        Some(Self {
             request: request_of(which),
             started_ms: wall_ms(),
-            first_ms,
-            last: revision(last),
-            operation: operation_of(last),
-        }
+            first_ms: all.clone().map(|(when, _)| when.0).min()?,
+            last: all.clone().map(|(when, _)| when.1).max()?,
+            operation: all.clone().next()?.1,
+        })
     }
 
     pub(super) fn includes(&self, which: Removals, entry: &TrashEntry) -> bool {

@@ -4,7 +4,8 @@ use gabion_protocol::access::Right;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::HARD_LINKS_MAX;
 use gabion_protocol::messages::master::{
-    AttributeChange, AttributeFilter, AuditAction, Computed, Edit, EditAction, TrashCause, TrashOrigin, TrashRef,
+    AttributeChange, AttributeFilter, AuditAction, Computed, Edit, EditAction, FileTime, TrashCause, TrashOrigin,
+    TrashRef,
 };
 use gabion_protocol::path::FsPath;
 
@@ -38,7 +39,47 @@ pub(super) fn install(
     }
     let (above, name) = to.parent_and_name().ok_or(Refusal::Root)?;
     let parent = names::find_directory(tx.rows(), &above)?;
-    let is_directory = tx.require(&InodeKey(ino))?.is_directory();
+    let time = restored_time(tx, parent, &found)?;
+    let installed = place(tx, &found, (&from, to), (parent, name), (replace, may_link))?;
+    if let Some(time) = time {
+        set_entries_time(tx, parent, time)?;
+    }
+    names::answer(tx, to, installed)
+}
+
+/// Returns the time of `directory` if that has come back with the time from before it lost `found`. Its entries leave that time as it
+/// is, so an interrupted restore cannot lose it.
+fn restored_time(tx: &Tx<'_>, directory: Ino, found: &Found) -> Result<Option<FileTime>, RowsError> {
+    let Some(origin) = found
+        .removal
+        .origin
+        .as_ref()
+        .filter(|origin| origin.directory == directory)
+    else {
+        return Ok(None);
+    };
+    let has_returned = tx.require(&InodeKey(directory))?.parent.since.0 > origin.revision;
+    let time = tx.require(&key::TotalKey(directory))?.modified();
+    Ok(time.filter(|_| has_returned && time <= origin.directory_modified))
+}
+
+fn set_entries_time(tx: &mut Tx<'_>, directory: Ino, time: FileTime) -> Result<(), RowsError> {
+    let mut total = tx.require(&key::TotalKey(directory))?;
+    total.set_modified(Some(time));
+    tx.put(&key::TotalKey(directory), &total);
+    Ok(())
+}
+
+/// Moves `found` to `name` in `parent`, and returns the inode that has this name afterwards.
+fn place(
+    tx: &mut Tx<'_>,
+    found: &Found,
+    (from, to): (&FsPath, &FsPath),
+    (parent, name): (Ino, &str),
+    (replace, may_link): (bool, bool),
+) -> Result<Ino, ApplyError> {
+    let (ino, inode) = (found.ino, tx.require(&InodeKey(found.ino))?);
+    let is_directory = inode.is_directory();
     match tx.get(&DentryKey::new(parent, name))? {
         Some(Dentry {
             ino: heir,
@@ -46,13 +87,16 @@ pub(super) fn install(
             ..
         }) if replace && is_directory && entries::is_empty(tx.rows(), ino)? => {
             successors::take_settings(tx, ino, (heir, to))?;
-            discard(tx, &found, (&from, to))?;
-            return names::answer(tx, to, heir);
+            let mut merged = tx.require(&InodeKey(heir))?;
+            merged.existed_at(inode.created_ms());
+            tx.put_changed(heir, &mut merged);
+            discard(tx, found, (from, to))?;
+            return Ok(heir);
         }
-        Some(taken) if replace && is_linked_content(tx, &found, taken.ino)? => {
+        Some(taken) if replace && is_linked_content(tx, found, taken.ino)? => {
             changes::refill(tx, taken.ino, ino)?;
-            discard(tx, &found, (&from, to))?;
-            return names::answer(tx, to, taken.ino);
+            discard(tx, found, (from, to))?;
+            return Ok(taken.ino);
         }
         Some(taken) if replace && !is_directory && !taken.directory => {
             names::discard(tx, taken.ino, to, AuditAction::Replace)?;
@@ -62,14 +106,14 @@ pub(super) fn install(
     }
     // Its directory may have been renamed since.
     let is_home = |origin: &TrashOrigin| origin.directory == parent && from.name() == Some(name);
-    let is_in_place = from == *to || found.removal.origin.as_ref().is_some_and(is_home);
-    if let Some((file, inode)) = original(tx, &found)?.filter(|_| may_link && is_in_place) {
-        discard(tx, &found, (&from, to))?;
+    let is_in_place = from == to || found.removal.origin.as_ref().is_some_and(is_home);
+    if let Some((file, inode)) = original(tx, found)?.filter(|_| may_link && is_in_place) {
+        discard(tx, found, (from, to))?;
         names::link(tx, parent, name, file, inode)?;
-        return names::answer(tx, to, file);
+        return Ok(file);
     }
-    trash::put_back(tx, &found, (&from, to), parent)?;
-    names::answer(tx, to, ino)
+    trash::put_back(tx, found, (from, to), parent)?;
+    Ok(ino)
 }
 
 /// Returns whether `found` is the former content of `file`, which must keep its inode because it has several names.
@@ -124,12 +168,11 @@ pub(super) fn update(tx: &mut Tx<'_>, ino: Ino, changes: &[AttributeChange]) -> 
         if let AttributeChange::Times { modified, accessed } = *change {
             let mut inode = tx.require(&InodeKey(ino))?;
             if inode.is_directory() {
-                let mut total = tx.require(&key::TotalKey(ino))?;
-                total.set_modified(Some(modified));
-                tx.put(&key::TotalKey(ino), &total);
+                set_entries_time(tx, ino, modified)?;
             } else {
                 tx.set_modified(&mut inode, modified);
             }
+            inode.existed_at(modified.ms());
             inode.posix.accessed = Some(accessed);
             tx.put_changed(ino, &mut inode);
         }

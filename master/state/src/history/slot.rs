@@ -171,7 +171,7 @@ impl Slot {
         let is_first = self.takes_symlinks() && self.newest_old(rows)?.is_none();
         Ok(is_first.then(|| Version {
             number: 1,
-            created_ms: inode.modified_ms,
+            created_ms: inode.created_ms(),
             ..Version::default()
         }))
     }

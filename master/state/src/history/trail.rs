@@ -1,6 +1,7 @@
 //! Records where inodes have been, from feature level 6 on. `read::past` uses these records to say who may read the past.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::DEPTH_MAX;
@@ -13,14 +14,16 @@ use super::scope::SnapshotScope;
 use super::{lookup, read};
 use crate::store::key::{
     self, AttributesKey, Body, Dentry, DentryKey, FormerPlace, HistoryKey, Inode, InodeKey, Key, Kind, LastHolder,
-    LastHolderKey, LastPlace, LastState, LastStateKey, OldValue, Revision, SuccessorKey, TrashKey, TrashPathKey,
-    TrashRecord, TrashedNameKey, Value as _,
+    LastHolderKey, LastPlace, LastState, LastStateKey, OldValue, Parent, Revision, SuccessorKey, Trail, TrashKey,
+    TrashPathKey, TrashRecord, TrashedNameKey, Value as _,
 };
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::Tx;
 
-/// The most former names that an inode keeps.
-const FORMER_NAMES_MAX: usize = 4;
+/// The most former names that an inode keeps. Those are the first one and the last ones.
+const FORMER_NAMES_MAX: usize = 6;
+/// The most hard links whose directories an earlier state is compared with.
+const LINKS_MAX: usize = 4;
 /// A file that is renamed within this many milliseconds probably had a temporary name.
 const TEMPORARY_MS: u64 = 60_000;
 /// The most paths of a directory under which the trash is searched.
@@ -31,6 +34,9 @@ const PASSED_MAX: usize = 64;
 pub(crate) const GUARDS_BYTES_MAX: usize = 16 << 10;
 /// The bits that let everybody list a directory and pass through it. A stored mode allows no more than its ACL does.
 const OPEN_BITS: u32 = 0o555;
+
+/// Directories that are not open to everybody.
+pub(crate) type Closed = Vec<(Ino, Guard)>;
 
 /// Returns the permissions of `inode` as of the revision `at`.
 pub(crate) fn guard(rows: &dyn Rows, ino: Ino, inode: &Inode, at: Option<Revision>) -> Result<Guard, RowsError> {
@@ -68,6 +74,8 @@ pub(crate) fn leave(tx: &Tx<'_>, inode: &mut Inode, (directory, name): (Ino, &st
             original: None,
             closed: None,
             archived: None,
+            operation: None,
+            linked: Vec::new(),
         });
     }
 }
@@ -78,7 +86,7 @@ pub(crate) fn arrive(inode: &mut Inode) {
         && let Some(mut trail) = inode.trail.take()
     {
         trail.last_place = None;
-        inode.trail = (!trail.former_names.is_empty()).then_some(trail);
+        inode.trail = (*trail != Trail::default()).then_some(trail);
     }
 }
 
@@ -97,6 +105,9 @@ pub(crate) fn copy(
     }
     if let Some(place) = last_place_mut(copy) {
         place.original = original;
+        if inode.posix.was_linked {
+            place.linked = bounded(closed_above_links(tx.rows(), inode, None)?).unwrap_or_default();
+        }
     }
     Ok(())
 }
@@ -122,6 +133,7 @@ pub(crate) fn keep(tx: &Tx<'_>, inode: &mut Inode) -> Result<(), RowsError> {
     if let Some(place) = last_place_mut(inode).filter(|place| place.closed.is_none()) {
         place.closed = closed_from(tx.rows(), place.directory, None)?;
         place.archived = is_version.then(|| (tx.client_clocks().wall_ms, author(tx)));
+        place.operation = is_version.then(|| tx.command.operation());
     }
     Ok(())
 }
@@ -146,12 +158,35 @@ pub(crate) fn unpark(
 
 /// Returns the closed ones among `directory` and those above it. Of neighbours with equal permissions, only the lowest is returned.
 /// With `past`, the directories up to that one are read as of that revision.
-fn closed_from(
+fn closed_from(rows: &dyn Rows, directory: Ino, past: Option<(Ino, Revision)>) -> Result<Option<Closed>, RowsError> {
+    let mut closed = Vec::new();
+    let is_complete = climb(rows, directory, past, &mut closed)?;
+    closed.dedup_by(|upper, lower| upper.1 == lower.1);
+    Ok(bounded(closed).filter(|_| is_complete))
+}
+
+/// Returns the closed directories that are known to be above the first few names of `inode` at the revision `at`.
+pub(crate) fn closed_above_links(rows: &dyn Rows, inode: &Inode, at: Option<Revision>) -> Result<Closed, RowsError> {
+    let mut closed = Vec::new();
+    for directory in BTreeSet::from_iter(inode.names().take(LINKS_MAX).map(|name| name.ino)) {
+        climb(rows, directory, at.map(|at| (Ino::ROOT, at)), &mut closed)?;
+    }
+    closed.sort_unstable();
+    closed.dedup();
+    Ok(closed)
+}
+
+fn bounded(closed: Closed) -> Option<Closed> {
+    (encode(&closed).len() <= GUARDS_BYTES_MAX).then_some(closed)
+}
+
+/// Adds the `closed` ones among `directory` and those above it, and returns whether it has reached the root.
+fn climb(
     rows: &dyn Rows,
     mut directory: Ino,
     mut past: Option<(Ino, Revision)>,
-) -> Result<Option<Vec<(Ino, Guard)>>, RowsError> {
-    let mut closed = Vec::new();
+    closed: &mut Closed,
+) -> Result<bool, RowsError> {
     for _ in 0..=DEPTH_MAX {
         let at = past.map(|(_, at)| at);
         past.take_if(|(top, _)| *top == directory);
@@ -162,13 +197,12 @@ fn closed_from(
             closed.push((directory, guard(rows, directory, &inode, at)?));
         }
         if directory == Ino::ROOT {
-            closed.dedup_by(|upper, lower| upper.1 == lower.1);
-            return Ok((encode(&closed).len() <= GUARDS_BYTES_MAX).then_some(closed));
+            return Ok(true);
         }
         let Some((above, _)) = inode.place() else { break };
         directory = above;
     }
-    Ok(None)
+    Ok(false)
 }
 
 /// Records that the inode `ino` is being renamed from `path`. A temporary name is not worth its space, unless earlier states have it too.
@@ -188,18 +222,22 @@ pub(crate) fn rename(
         && may_be_in_trash(tx, path)?
         && succeed(tx, (directory, path), inode, &LastHolder { ino, removed: None })?;
     let is_young = inode.placed.is_some_and(|placed| tx.now() < placed.plus(TEMPORARY_MS));
-    let has_past =
-        is_in_trash || inode.is_directory() || inode.stored_version().is_some() || !inode.former_names().is_empty();
+    let needs_all = inode.has_no_content();
+    let has_past = is_in_trash
+        || needs_all
+        || inode.posix.was_linked
+        || inode.stored_version().is_some()
+        || !inode.former_names().is_empty();
     // An editor moves `f` to `f~` before it saves.
     if is_young && !has_past && !to.as_str().starts_with(path.as_str()) {
         return Ok(());
     }
-    let is_directory = inode.is_directory();
     let names = &mut inode.trail.get_or_insert_default().former_names;
-    // The paths of other entries depend on each rename of a directory.
-    names.retain(|former| is_directory || former.path != *path);
+    // A restore must know where an entry without versions was at any time.
+    names.retain(|former| needs_all || former.path != *path);
     if names.len() == FORMER_NAMES_MAX {
-        names.remove(0);
+        names.remove(1);
+        names[1].directory = Parent::NOWHERE;
     }
     names.push(FormerPlace {
         path: path.clone(),
@@ -210,22 +248,40 @@ pub(crate) fn rename(
     Ok(())
 }
 
-/// Returns the path that `ino` had before each rename that `is_later`, whether of itself or of a directory above it. Also returns the
-/// revision of the last other rename on that path.
+/// Gives the directory `heir`, which takes over from `source` at another path, the past of that.
+pub(crate) fn bequeath(
+    tx: &mut Tx<'_>,
+    (source, heir): (Ino, Ino),
+    paths: (&FsPath, &FsPath),
+) -> Result<(), RowsError> {
+    if tx.is_upgraded() {
+        let (mut former, mut inode) = (tx.require(&InodeKey(source))?, tx.require(&InodeKey(heir))?);
+        rename(tx, (source, &mut former), paths)?;
+        former.existed_at(i64::MAX);
+        inode.trail = former.trail;
+        tx.put_changed(heir, &mut inode);
+    }
+    Ok(())
+}
+
+/// Returns the path that `ino` had before each rename that `is_later`, whether of itself or of a directory between it and `top`, which
+/// counts with the given path. Also returns the revision of the last other rename on that way. Returns `None` if the path is not known.
 pub(crate) fn path_before(
     rows: &dyn Rows,
     mut ino: Ino,
+    (top, top_path): (Ino, FsPath),
     is_later: impl Fn(&FormerPlace) -> bool,
 ) -> Result<Option<(FsPath, Option<u64>)>, RowsError> {
     let join = |top: FsPath, below: &[String]| below.iter().rev().try_fold(top, |path, name| path.join(name)).ok();
     // The recorded path of a rename stands in for directories that are gone.
     let (mut names, mut recorded, mut renamed) = (Vec::new(), None, None);
-    while ino != Ino::ROOT {
+    while ino != top && ino != Ino::ROOT {
         let inode = key::get(rows, &InodeKey(ino))?.filter(|_| names.len() < DEPTH_MAX);
         let places = inode.as_ref().map_or(&[][..], Inode::former_names);
         let (earlier, later) = places.split_at(places.iter().take_while(|former| !is_later(former)).count());
         renamed = renamed.max(earlier.last().map(|former| former.until));
         let place = match later.first() {
+            Some(former) if former.directory == Parent::NOWHERE => return Ok(None),
             Some(former) => {
                 recorded = join(former.path.clone(), &names);
                 former.path.name().map(|name| (former.directory, name))
@@ -238,14 +294,17 @@ pub(crate) fn path_before(
         names.push(name.to_owned());
         ino = directory;
     }
-    Ok(join(FsPath::root(), &names).map(|path| (path, renamed)))
+    let top = if ino == top { top_path } else { FsPath::root() };
+    Ok(join(top, &names).map(|path| (path, renamed)))
 }
 
 /// Returns the known paths that `name` in `directory` has had, from the present one back.
 pub(crate) fn paths_of(rows: &dyn Rows, directory: Ino, name: &str) -> Result<Vec<FormerName>, RowsError> {
     let (mut paths, mut next) = (Vec::new(), Some(u64::MAX));
     while let Some(until) = next.filter(|_| paths.len() < PATHS_MAX)
-        && let Some((above, renamed)) = path_before(rows, directory, |former| former.until >= until)?
+        && let Some((above, renamed)) = path_before(rows, directory, (Ino::ROOT, FsPath::root()), |former| {
+            former.until >= until
+        })?
         && let Ok(path) = above.join(name)
     {
         paths.push(FormerName { path, until });

@@ -7,7 +7,7 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{
     AttributeFilter, Author, Computed, EarlierState, FormerName, HistoryEvent, HistoryPage, HistoryPart, KeyQuery,
-    ListedVersion, Metadata, SnapshotAfter, Store, TrashCause, split_version_position, version_position,
+    ListedVersion, Metadata, PathThen, SnapshotAfter, Store, TrashCause, split_version_position, version_position,
 };
 use gabion_protocol::path::FsPath;
 use gabion_protocol::permissions::ACL_ATTRIBUTES;
@@ -15,8 +15,8 @@ use gabion_protocol::permissions::ACL_ATTRIBUTES;
 use super::key_listing::Budget;
 use super::past::Sides;
 use super::{Place, ReadError, metadata, trash_listing, versions};
-use crate::access::past;
 use crate::access::paths::{self, Need};
+use crate::access::{inodes, past};
 use crate::history::slot::Slot;
 use crate::history::{lookup, trail, version_index};
 use crate::namespace::entries;
@@ -62,7 +62,7 @@ pub fn page(rows: &dyn Rows, path: &FsPath, part: &HistoryPart) -> Result<(FsPat
             marker,
         } => search.versions(is_below, after, marker)?,
         HistoryPart::VersionedDirectories(after) => search.versioned_directories(after.as_ref())?,
-        HistoryPart::PathAt(at_ms) => search.path_at(at_ms).map(|()| None)?,
+        HistoryPart::PathAt(ino, at_ms) => search.path_at(ino, at_ms).map(|()| None)?,
     };
     let page = HistoryPage { next, ..search.page };
     Ok((path, page))
@@ -407,11 +407,24 @@ impl Search<'_> {
         Ok(None)
     }
 
-    fn path_at(&mut self, at_ms: i64) -> Result<(), RowsError> {
-        if let Some(ino) = self.trace.inodes.get(self.trace.names.len())
-            && let Some((path, _)) = trail::path_before(self.rows, *ino, |former| former.until_ms > at_ms)?
+    fn path_at(&mut self, ino: Ino, at_ms: i64) -> Result<(), RowsError> {
+        let (rows, mut top) = (self.rows, (Ino::ROOT, FsPath::root()));
+        for (depth, directory) in self.trace.inodes.iter().enumerate() {
+            if key::require(rows, &InodeKey(*directory))?.versioning().is_some() {
+                top = (*directory, entries::prefix(self.path, depth));
+            }
+        }
+        let inode = key::get(rows, &InodeKey(ino))?.filter(|inode| inode.created_ms() <= at_ms);
+        if let Some(inode) = inode
+            && inodes::reach(rows, ino)? == Reach::Inside
         {
-            self.page.path_then = paths::allows(self.rows, Need::READ, &path).then_some(path);
+            let then = trail::path_before(rows, ino, top, |former| former.until_ms > at_ms)?;
+            // The renames of a hard link do not say which of its names they concern.
+            self.page.path_then = match then.filter(|_| !inode.posix.was_linked) {
+                Some((path, _)) if paths::allows(rows, Need::READ, &path) => PathThen::Known(path, inode.created_ms()),
+                Some(_) => PathThen::Absent,
+                None => PathThen::Forgotten,
+            };
         }
         Ok(())
     }

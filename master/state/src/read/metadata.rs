@@ -1,6 +1,6 @@
 //! Entries together with their versions, times and attributes.
 
-use gabion_protocol::access::hidden::HIDDEN_PREFIX;
+use gabion_protocol::access::hidden::{HIDDEN_PREFIX, MARKER_OPERATION};
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{LIST_PAGE_MAX, LISTED_ATTRIBUTES_BYTES_MAX, SNAPSHOT_DIRECTORY};
 use gabion_protocol::messages::master::{
@@ -75,7 +75,13 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
     // Plain entries keep the time of the inode: programs of the first release compare it, and expect it to stand still.
     entry.modified_ms = stat.modified.ms();
     let stored = history::get(rows, &AttributesKey(ino), at)?.unwrap_or_default();
-    let stored = inodes::without_secrets(rows, ino, stored)?;
+    let mut stored = inodes::without_secrets(rows, ino, stored)?;
+    if let Some(operation) = inode.last_place().and_then(|last| last.operation)
+        && inode.stored_version().is_some_and(|version| !version.is_marker)
+    {
+        let (name, value) = (MARKER_OPERATION.to_owned(), operation.to_be_bytes().to_vec());
+        stored.extended.entry(name).or_insert(value);
+    }
     let has_age = at.is_none() && filter.wants(Computed::Age);
     let has_use = at.is_none() && inode.is_directory() && filter.wants(Computed::DirectoryUse);
     let directory_use = has_use.then(|| arrival::directory_use(rows, (ino, inode), &stored));

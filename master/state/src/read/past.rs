@@ -12,7 +12,8 @@ use gabion_protocol::permissions::{Guard, PastAccess, WINDOWS_ACL};
 
 use super::{Place, ReadError};
 use crate::access::{inodes, paths};
-use crate::history::{self, lookup, trail};
+use crate::history::trail::{self, Closed};
+use crate::history::{self, lookup};
 use crate::namespace::snapshot_search::Trace;
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::store::key::{
@@ -30,9 +31,6 @@ const SUCCESSORS_MAX: usize = 32;
 /// from that of [`unknown`] directories, which restores disregard.
 const OUTSIDE_MODE: u32 = 0o500;
 
-/// Directories that are not open to everybody.
-type Closed = Vec<(Ino, Guard)>;
-
 /// A [`PastAccess`] whose directories are still identified.
 pub(super) struct Sides {
     /// The permissions of the earlier state itself.
@@ -40,6 +38,7 @@ pub(super) struct Sides {
     entries: Vec<Guard>,
     then: Closed,
     now: Closed,
+    linked: Vec<Guard>,
 }
 
 /// Returns who may read `place`, to which the absolute `path` has led. Returns `None` if it belongs to the present.
@@ -150,6 +149,7 @@ impl Sides {
             entries,
             then,
             now,
+            linked: Vec::new(),
         };
         let present = match key::get(rows, &InodeKey(subject))? {
             Some(mut inode) if inode.has_several_names() => {
@@ -165,7 +165,16 @@ impl Sides {
             plain => plain,
         };
         let (is_live, is_stored) = (present.as_ref().is_some_and(is_live), present.is_some());
+        let renamed = present.as_ref().and_then(|inode| inode.former_names().last());
+        let at = place.at.filter(|_| place.inode.last_place().is_none());
+        let mut has_moved = renamed.is_some_and(|former| former.until >= at.unwrap_or(place.inode.parent.since).0);
         let last_place = sides.add_present(rows, (subject, present), (None, place.inode.is_directory()))?;
+        let mut names = place.inode.names().map(|name| (name.ino, name.name.clone()));
+        has_moved |= !is_stored && !names.any(|name| Some(name) == last_place);
+        let mut linked = match has_moved {
+            true => Vec::new(),
+            false => sides.take_linked(rows, place)?,
+        };
         if !is_live && !place.inode.is_directory() {
             let mut earlier = vec![(place.clone(), last_place.clone())];
             if is_stored && (subject != place.ino || place.at.is_some()) {
@@ -173,7 +182,34 @@ impl Sides {
             }
             sides.add_successors(rows, earlier, subject)?;
         }
+        sides.linked = Vec::from_iter(linked.iter().map(|(_, guard)| guard.clone()));
+        sides
+            .linked
+            .retain(|guard| sides.now.iter().all(|(_, other)| other != guard));
+        sides.now.append(&mut linked);
         Ok(sides)
+    }
+
+    /// Takes out the present directories that were above another hard link of `place` then, with the same permissions. The directories
+    /// above its own name count instead.
+    fn take_linked(&mut self, rows: &dyn Rows, place: &Place) -> Result<Closed, RowsError> {
+        let mut linked = match place.inode.last_place() {
+            Some(last) => last.linked.clone(),
+            None if place.at.is_some() && place.inode.has_several_names() && !self.now.is_empty() => {
+                trail::closed_above_links(rows, &place.inode, place.at)?
+            }
+            None => Vec::new(),
+        };
+        linked.retain(|directory| self.now.contains(directory));
+        if let Some((directory, name)) = place.inode.place().filter(|_| !linked.is_empty())
+            && let Some((own, path)) = directories_above(rows, (directory, name.to_owned()))?
+            && paths::reach(rows, &path) == Reach::Inside
+        {
+            self.now.retain(|directory| !linked.contains(directory));
+            self.now.extend(own);
+            return Ok(linked);
+        }
+        Ok(Vec::new())
     }
 
     /// Adds the files that have followed the `earlier` states of `subject`, and those that have followed them in turn. Each state comes
@@ -234,7 +270,7 @@ impl Sides {
         }
         // A key learns nothing about a place that it cannot see.
         if above.is_none() && rows.rights().is_some() {
-            let mut guard = Guard::only(&self.own.owner);
+            let mut guard = Guard::unknown(&self.own.owner);
             if is_outside {
                 guard.mode = OUTSIDE_MODE;
             }
@@ -298,6 +334,7 @@ impl Sides {
             entries: distinct(self.entries),
             then: guards(self.then),
             now: guards(self.now),
+            linked: distinct(self.linked),
         };
         Box::new(match encode(&access).len() <= 3 * trail::GUARDS_BYTES_MAX {
             true => access,
@@ -315,7 +352,7 @@ fn is_live(inode: &Inode) -> bool {
 
 /// Returns what stands for directories whose permissions are unknown.
 fn unknown(owner: &str) -> Closed {
-    vec![(Parent::NOWHERE, Guard::only(owner))]
+    vec![(Parent::NOWHERE, Guard::unknown(owner))]
 }
 
 /// Returns the files that have taken a name of `place`. `last_place` is where its inode was when it was deleted. Returns `None` if

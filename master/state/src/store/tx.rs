@@ -202,9 +202,13 @@ impl<'b> Tx<'b> {
     }
 
     /// Sets the modification time of `inode`. A mutation first stores the access time, which would otherwise move with it.
+    /// The time of creation is kept too.
     pub(crate) fn set_modified(&self, inode: &mut Inode, time: FileTime) {
         if self.command.edit.time.is_some() && inode.posix.accessed.is_none() {
             inode.posix.accessed = Some(inode.modified());
+        }
+        if self.is_upgraded() {
+            inode.existed_at(i64::MAX);
         }
         inode.set_modified(time);
     }

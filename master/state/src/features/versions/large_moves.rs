@@ -23,7 +23,7 @@ use super::{directories, folders, retention};
 use crate::access::paths::Need;
 use crate::access::protection;
 use crate::history::slot::{self, Slot};
-use crate::history::{lookup, pins, version_index};
+use crate::history::{lookup, pins, trail, version_index};
 use crate::namespace::entries::join;
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::namespace::totals::{self, Weight};
@@ -286,6 +286,7 @@ impl Move<'_> {
         change_attributes(tx, stand_in, |attributes| _ = attributes.extended.remove(MARK))?;
         successors::take_settings(tx, self.source, (stand_in, self.to))?;
         if !progress.is_merge {
+            trail::bequeath(tx, (self.source, stand_in), (self.from, self.to))?;
             successors::reset_time(tx, stand_in)?;
         }
         if !progress.has_leftovers && !must_stay(tx, self.source)? {
@@ -305,7 +306,8 @@ impl Move<'_> {
         let stand_in = names::removable(tx.rows(), self.to, false)?;
         let place = tx.require(&InodeKey(stand_in))?.parent;
         names::destroy(tx, stand_in, self.to, AuditAction::Replace)?;
-        let (inode, weight) = entries::detach(tx, self.from, self.source)?;
+        let (mut inode, weight) = entries::detach(tx, self.from, self.source)?;
+        trail::rename(tx, (self.source, &mut inode), (self.from, self.to))?;
         entries::attach(tx, place.ino, &place.name, self.source, inode)?;
         Ok(audit::record(
             tx,

@@ -274,6 +274,24 @@ impl Inode {
         (self.modified_ms, self.posix.modified_nanos) = (time.ms(), time.nanos());
     }
 
+    /// Returns whether the inode is a directory, a symlink or a special file.
+    pub(crate) fn has_no_content(&self) -> bool {
+        self.is_directory() || self.is_symlink() || self.posix.special.is_some()
+    }
+
+    /// Returns when the inode was created. For a regular file, that is the modification time.
+    pub(crate) fn created_ms(&self) -> i64 {
+        let recorded = self.trail.as_ref().and_then(|trail| trail.created_ms);
+        recorded.unwrap_or(self.modified_ms)
+    }
+
+    /// Records that an inode without content has existed since `ms` at the latest.
+    pub(crate) fn existed_at(&mut self, ms: i64) {
+        if self.has_no_content() {
+            self.trail.get_or_insert_default().created_ms = Some(self.created_ms().min(ms));
+        }
+    }
+
     /// Returns all names of the inode, including those in removed directories.
     pub fn names(&self) -> impl Iterator<Item = &Parent> {
         let first = self.has_name().then_some(&self.parent);
@@ -305,7 +323,7 @@ impl Inode {
         }
     }
 
-    /// Returns the last few paths from which the inode was renamed.
+    /// Returns the recorded paths from which the inode was renamed.
     #[must_use]
     pub fn former_names(&self) -> &[super::FormerPlace] {
         self.trail.as_ref().map_or(&[], |trail| &trail.former_names)

@@ -6,13 +6,15 @@ use gabion_protocol::path::FsPath;
 use gabion_protocol::permissions::Guard;
 use serde::{Deserialize, Serialize};
 
-/// The part of an inode that only renamed, removed and replaced ones have.
+/// The part of an inode that only renamed, removed, replaced and touched ones have.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Trail {
-    /// The last few paths from which it was renamed, the oldest first.
+    /// The first and the last few paths from which it was renamed, the oldest first.
     pub former_names: Vec<FormerPlace>,
     /// The place that it has left.
     pub last_place: Option<LastPlace>,
+    /// When a directory, symlink or special file was created, if its modification time no longer tells that.
+    pub created_ms: Option<i64>,
 }
 
 /// A place that an inode has left by a rename.
@@ -24,7 +26,7 @@ pub struct FormerPlace {
     pub until: u64,
     /// The time of the rename on the leader's clock, in milliseconds since 1970.
     pub until_ms: i64,
-    /// The directory, which may have had other paths before.
+    /// The directory, which may have had other paths before. It is [`super::Parent::NOWHERE`] if renames before this one were forgotten.
     pub directory: Ino,
 }
 
@@ -41,6 +43,10 @@ pub struct LastPlace {
     pub closed: Option<Vec<(Ino, Guard)>>,
     /// For an old version, when it became one and who caused that. The trash has its own record.
     pub archived: Option<(i64, Option<Author>)>,
+    /// For an old version, the operation that has made it one.
+    pub operation: Option<u64>,
+    /// For a copy, the closed directories that were above the hard links of its original.
+    pub linked: Vec<(Ino, Guard)>,
 }
 
 /// The last permissions and the last place of a deleted inode. This is stored only in history, for as long as a snapshot has the inode.

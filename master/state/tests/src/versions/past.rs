@@ -2,7 +2,7 @@
 
 use gabion_protocol::access::history_path;
 use gabion_protocol::messages::master::{
-    AttributeChange, Computed, EarlierState, HistoryEvent, HistoryPart, Metadata, Store,
+    AttributeChange, Computed, EarlierState, HistoryEvent, HistoryPart, Metadata, PathThen, Store,
 };
 use gabion_protocol::permissions::{Account, Permissions, READ, SEARCH};
 
@@ -607,9 +607,12 @@ fn the_path_of_an_earlier_time_is_exact_to_the_millisecond() {
         world.run(rename(from, to, false)).unwrap();
     }
     let paths = [0, 1, 2, 3, 4].map(|ms| {
-        let part = HistoryPart::PathAt(start_ms + ms);
+        let part = HistoryPart::PathAt(world.found(&path("/v/e/moved")).entry.ino, start_ms + ms);
         let (_, page) = read::earlier_states::page(&world.machine.rows, &path("/v/e/moved"), &part).unwrap();
-        page.path_then.unwrap().to_string()
+        match page.path_then {
+            PathThen::Known(then, _) => then.to_string(),
+            other => format!("{other:?}"),
+        }
     });
     assert_eq!(paths, ["/v/b/sub", "/v/b/sub", "/v/d/sub", "/v/c/moved", "/v/e/moved"]);
 }

@@ -106,8 +106,21 @@ pub enum HistoryPart {
     },
     /// The versioned directories at or below the path that have old versions, after this one. No other part leads here.
     VersionedDirectories(Option<FsPath>),
-    /// The path that the present entry had at this time, in milliseconds since 1970. No other part leads here.
-    PathAt(i64),
+    /// The path that this inode had at this time, in milliseconds since 1970. It may be in the trash. Versions move with their versioned
+    /// directory, so the one at or above the path of the history counts with its present path. No other part leads here.
+    PathAt(Ino, i64),
+}
+
+/// Where an inode was at a time.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PathThen {
+    /// It did not exist, or the key may not read its path.
+    #[default]
+    Absent,
+    /// It had this path, and was created at this time.
+    Known(FsPath, i64),
+    /// It existed, but its path is not known any more.
+    Forgotten,
 }
 
 /// A page of a history. It may be empty although more follow.
@@ -121,6 +134,6 @@ pub struct HistoryPage {
     pub next: Option<HistoryPart>,
     /// The answer to [`HistoryPart::VersionedDirectories`].
     pub versioned_directories: Vec<FsPath>,
-    /// The answer to [`HistoryPart::PathAt`], if the key may read that path.
-    pub path_then: Option<FsPath>,
+    /// The answer to [`HistoryPart::PathAt`].
+    pub path_then: PathThen,
 }
