@@ -76,7 +76,7 @@ impl Error {
     /// Creates the error for `what` (a verb phrase) that the user stopped.
     #[must_use]
     pub fn interrupted(what: impl fmt::Display) -> Self {
-        Self::new(ErrorCode::Interrupted, format!("{what}: interrupted"))
+        Self::new(ErrorCode::Interrupted, "interrupted").context(what)
     }
 
     /// Creates the error for `what` (a verb phrase) that failed on this machine with `error`. The code follows from the
@@ -94,7 +94,9 @@ impl Error {
             ErrorKind::InvalidInput | ErrorKind::InvalidFilename => ErrorCode::InvalidArgument,
             _ => ErrorCode::LocalFile,
         };
-        let wire = WireError::new(code, format!("{what}: {error}")).action(Action::GiveUp);
+        let wire = WireError::new(code, error.to_string())
+            .in_step(what)
+            .action(Action::GiveUp);
         let details = match code {
             ErrorCode::NoSpace => wire.help("free up disk space on this machine, then run the command again"),
             _ => wire,
@@ -115,10 +117,7 @@ impl Error {
     /// Returns this error as the reason why `what` (a verb phrase) failed: the message begins with `what`.
     #[must_use]
     pub fn context(mut self, what: impl fmt::Display) -> Self {
-        let details = &mut self.0.details;
-        let message = format!("{what}: {}", details.message);
-        // Through the constructor, which bounds the length.
-        details.message = WireError::new(details.code, message).message;
+        self.0.details = self.0.details.in_step(what);
         self
     }
 
@@ -416,7 +415,7 @@ impl From<Error> for io::Error {
 pub(crate) fn retold(what: String, path: &FsPath, error: impl Into<Error>) -> Error {
     let mut error: Error = error.into();
     let is_same_subject = |step: &str| !step.contains('/') || step.ends_with(path.as_str());
-    if error.details().step().is_some_and(is_same_subject) && error.code() != ErrorCode::BadToken {
+    if error.details().step.as_deref().is_some_and(is_same_subject) && error.code() != ErrorCode::BadToken {
         error.0.details.message = error.details().reason().to_owned();
     }
     error.context(what)
@@ -455,8 +454,8 @@ fn unexpected(who: &str) -> WireError {
 
 /// Adds to an error what the caller wanted.
 pub(crate) trait Context<T> {
-    /// Puts `what`, a verb phrase, in front of the error's message. An error whose message says already what cannot be
-    /// done, as the masters' refusals do, is returned as it is, and `what` is not called.
+    /// Puts `what`, a verb phrase, in front of the error's message. An error that already has a step, as the masters'
+    /// refusals do, is returned as it is, and `what` is not called.
     fn context<D: fmt::Display>(self, what: impl FnOnce() -> D) -> Result<T, Error>;
 }
 
@@ -464,7 +463,7 @@ impl<T, E: Into<Error>> Context<T> for Result<T, E> {
     fn context<D: fmt::Display>(self, what: impl FnOnce() -> D) -> Result<T, Error> {
         self.map_err(|error| {
             let error: Error = error.into();
-            match error.details().step() {
+            match error.details().step {
                 None => error.context(what()),
                 Some(_) => error,
             }
@@ -475,6 +474,8 @@ impl<T, E: Into<Error>> Context<T> for Result<T, E> {
 #[cfg(test)]
 mod tests {
     use std::error::Error as _;
+
+    use gabion_protocol::messages::{decode, encode};
 
     use super::*;
 
@@ -501,9 +502,18 @@ mod tests {
     }
 
     #[test]
+    fn a_colon_in_a_path_does_not_end_the_step() {
+        let path = FsPath::parse("/a: b").unwrap();
+        let read = Error::new(ErrorCode::Conflict, "it has changed").context("cannot read /a: b");
+        let error = retold("cannot write /a: b".to_owned(), &path, read);
+        assert_eq!(error.to_string(), "cannot write /a: b: it has changed");
+    }
+
+    #[test]
     fn what_cannot_be_done_is_said_once() {
         let path = FsPath::parse("/a").unwrap();
-        let refused = |message: &str| WireError::new(ErrorCode::Exists, message);
+        let received = |code, message: &str| decode::<WireError>(&encode(&WireError::new(code, message))).unwrap();
+        let refused = |message: &str| received(ErrorCode::Exists, message);
         let write = |message: &str| retold("cannot write /a".to_owned(), &path, refused(message)).to_string();
         assert_eq!(write("cannot upload to /a: /a exists"), "cannot write /a: /a exists");
         assert_eq!(write("/a exists"), "cannot write /a: /a exists");
@@ -512,7 +522,7 @@ mod tests {
         let error = retold(
             "cannot write /a".to_owned(),
             &path,
-            WireError::new(ErrorCode::BadToken, expired),
+            received(ErrorCode::BadToken, expired),
         );
         assert_eq!(error.to_string(), format!("cannot write /a: {expired}"));
         let list = |message: &str| Err::<(), _>(refused(message)).context(|| "cannot list /a").unwrap_err();

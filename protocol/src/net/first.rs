@@ -65,11 +65,12 @@ pub(super) async fn connect(
         if Errno::from_io_error(&error).is_none_or(|errno| !shortages.contains(&errno)) {
             observer(Progress::Failed);
         }
-        let message = format!("cannot connect to {role} at {host}: {error}");
-        match error.kind() {
-            TimedOut | HostUnreachable | NetworkUnreachable => WireError::caused(ErrorCause::BrokenPath, message),
-            _ => WireError::new(ErrorCode::Unreachable, message),
-        }
+        let reason = error.to_string();
+        let error = match error.kind() {
+            TimedOut | HostUnreachable | NetworkUnreachable => WireError::caused(ErrorCause::BrokenPath, reason),
+            _ => WireError::new(ErrorCode::Unreachable, reason),
+        };
+        error.in_step(format!("cannot connect to {role} at {host}"))
     })
 }
 

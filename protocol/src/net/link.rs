@@ -163,8 +163,6 @@ fn configure(socket: &TcpStream) -> std::io::Result<()> {
 }
 
 pub(super) fn broken(address: &str, why: &dyn std::fmt::Display) -> WireError {
-    WireError::new(
-        ErrorCode::Unreachable,
-        format!("cannot complete the handshake with {address}: {why}"),
-    )
+    WireError::new(ErrorCode::Unreachable, why.to_string())
+        .in_step(format!("cannot complete the handshake with {address}"))
 }

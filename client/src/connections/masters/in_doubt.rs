@@ -45,6 +45,7 @@ pub(crate) fn outcome_unknown(error: WireError) -> WireError {
     let message = format!("{}; the operation may still have been applied", error.message);
     let told = WireError::new(ErrorCode::OutcomeUnknown, message).action(Action::GiveUp);
     WireError {
+        step: error.step,
         tried: error.tried,
         why: error.why,
         ..told.help("check whether the operation took effect before you retry it")

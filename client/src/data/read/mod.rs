@@ -260,14 +260,13 @@ impl FileReader {
         map.learn(offset, located);
         map.at(offset).ok_or_else(|| {
             let why = format!("the masters returned no chunk for offset {offset}");
-            Error::new(ErrorCode::Protocol, format!("cannot read {}: {why}", self.path()))
+            Error::new(ErrorCode::Protocol, why).context(format!("cannot read {}", self.path()))
         })
     }
 
     /// Returns the error for a file that is not what it was when it was opened.
     fn changed(&self, how: &str) -> Error {
-        let message = format!("cannot read {}: {how}", self.0.file.path);
-        let error = WireError::new(ErrorCode::Conflict, message);
+        let error = WireError::new(ErrorCode::Conflict, how).in_step(format!("cannot read {}", self.path()));
         error.help("read the file again to get its current contents").into()
     }
 

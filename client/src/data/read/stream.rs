@@ -419,10 +419,11 @@ impl FileStream {
         let mut error = WireError::new(
             ErrorCode::Corrupt,
             format!(
-                "cannot read {}: chunk {} does not match the checksum that was recorded when it was written",
-                self.reader.0.file.path, extent.chunk
+                "chunk {} does not match the checksum that was recorded when it was written",
+                extent.chunk
             ),
         )
+        .in_step(format!("cannot read {}", self.reader.path()))
         .help("read the file again; the client will use another replica");
         for server in chunk.servers.iter().filter(|_| !chunk.is_partly_cached) {
             self.reader.distrust(extent, *server, Distrust::Checksums, what.clone());
@@ -439,9 +440,8 @@ impl FileStream {
         match (self.proof.file, entry.known_crc()) {
             (Some(file), Some(crc)) if end == entry.length && file.crc() != crc => {
                 let (path, found) = (self.reader.path(), file.crc());
-                let what =
-                    format!("cannot read {path}: the data has CRC {found:08x}, but the masters recorded {crc:08x}");
-                Err(Error::new(ErrorCode::ChecksumMismatch, what))
+                let why = format!("the data has CRC {found:08x}, but the masters recorded {crc:08x}");
+                Err(Error::new(ErrorCode::ChecksumMismatch, why).context(format!("cannot read {path}")))
             }
             _ => Ok(()),
         }

@@ -219,9 +219,6 @@ pub(super) fn lost() -> WireError {
 
 pub(super) fn read<M: serde::de::DeserializeOwned>(frame: &Frame) -> Result<M, WireError> {
     decode(&frame.message).map_err(|error| {
-        WireError::new(
-            ErrorCode::Protocol,
-            format!("cannot decode a chunkserver's response: {error}"),
-        )
+        WireError::new(ErrorCode::Protocol, error.to_string()).in_step("cannot decode a chunkserver's response")
     })
 }

@@ -143,6 +143,7 @@ impl Attempts {
             let mut error = self.tried.add_to(failure.error);
             if is_cut_off {
                 "the chunkservers are not responding to this client".clone_into(&mut error.message);
+                error.step = None;
             }
             if is_gone && !failure.is_final && error.help.is_none() {
                 error = error.help(

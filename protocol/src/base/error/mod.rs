@@ -224,6 +224,9 @@ pub struct WireError {
     /// The exact condition, if the code covers several.
     #[serde(skip)]
     pub cause: Option<ErrorCause>,
+    /// The step that has failed, such as `cannot write /logs/a`. The message begins with it. Use it only to word messages.
+    #[serde(skip)]
+    pub step: Option<String>,
     /// What failed, as a sentence such as `cannot write /logs/a: no master is leader`.
     pub message: String,
     /// The address where the leader listens, for [`Action::Redirect`].
@@ -244,6 +247,7 @@ impl WireError {
             code,
             action: code.default_action(),
             cause: None,
+            step: None,
             message: clip(message.into()),
             leader: None,
             tried: Vec::new(),
@@ -283,6 +287,24 @@ impl WireError {
         self
     }
 
+    /// Returns the error as the reason why `step` has failed.
+    #[must_use]
+    pub fn in_step(mut self, step: impl fmt::Display) -> Self {
+        self.message = clip(format!("{step}: {}", self.message));
+        self.step = Some(clip(step.to_string()));
+        self
+    }
+
+    /// Returns the message without its [step](Self::step). A step that has no reason stays.
+    #[must_use]
+    pub fn reason(&self) -> &str {
+        let rest = self
+            .step
+            .as_ref()
+            .and_then(|step| self.message.strip_prefix(step)?.strip_prefix(": "));
+        rest.filter(|reason| !reason.is_empty()).unwrap_or(&self.message)
+    }
+
     /// Returns the error with a reason.
     #[must_use]
     pub fn why(mut self, why: impl Into<String>) -> Self {
@@ -313,8 +335,8 @@ impl WireError {
     pub(crate) fn into_printable(mut self) -> Self {
         let tried = self.tried.iter_mut();
         let tried = tried.flat_map(|tried| [&mut tried.what, &mut tried.result]);
-        let optional = [&mut self.leader, &mut self.why, &mut self.help].into_iter().flatten();
-        for text in tried.chain(optional).chain([&mut self.message]) {
+        let optional = [&mut self.step, &mut self.leader, &mut self.why, &mut self.help];
+        for text in tried.chain(optional.into_iter().flatten()).chain([&mut self.message]) {
             *text = clip(crate::text::printable(text).into_owned());
         }
         self

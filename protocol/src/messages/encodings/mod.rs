@@ -5,16 +5,15 @@
 //!
 //! | module | field | encoded as |
 //! |---|---|---|
-//! | [`causes`] | the cause of an error | its code together with its retry delay |
+//! | [`errors`] | the cause of an error | its code together with its retry delay |
+//! | [`errors`] | the step that has failed | the beginning of the message: `cannot STEP: REASON` |
 //! | [`hints`] | the salvage hint of a chunk | a list in front of the write request |
 //! | [`metadata`] | the computed fields of an entry | extended attributes whose names begin with a NUL |
 //! | [`modes`] | the umask, and whether a mode was chosen | the upper bits of the mode |
 //! | [`requirements`] | the requirements of an edit | entries in its list of attribute changes |
-//! | [`steps`] | the step that has failed | the beginning of the error's message |
 
-mod causes;
+mod errors;
 mod hints;
 mod metadata;
 mod modes;
 pub(super) mod requirements;
-mod steps;

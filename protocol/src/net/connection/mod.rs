@@ -156,10 +156,8 @@ impl Connection {
         let frame = self.call_raw(kind, encode(request), payload, deadline).await?;
         let answer: Answer<A> = decode(&frame.message).map_err(|error| {
             self.close();
-            WireError::new(
-                ErrorCode::Protocol,
-                format!("cannot decode the response from {}: {error}", self.0.peer),
-            )
+            WireError::new(ErrorCode::Protocol, error.to_string())
+                .in_step(format!("cannot decode the response from {}", self.0.peer))
         })?;
         Ok((answer?, frame.payload))
     }

@@ -1,4 +1,4 @@
-//! Encodes the cause of an error as a pair of code and action that no other error uses.
+//! Encodes the cause of an error as a pair of code and action that no other error uses, and its step as the start of its message.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -30,6 +30,8 @@ impl<'de> Deserialize<'de> for WireError {
         let mut error = Self::deserialize(deserializer)?;
         let mut causes = [Overloaded, OutdatedLeader, BrokenPath, Deferred].into_iter();
         error.cause = causes.find(|cause| cause.code_and_action() == (error.code, error.action));
+        let start = error.message.split(": ").next();
+        error.step = start.filter(|start| start.starts_with("cannot ")).map(str::to_owned);
         Ok(error)
     }
 }
@@ -38,6 +40,20 @@ impl<'de> Deserialize<'de> for WireError {
 mod tests {
     use super::*;
     use crate::messages::{decode, encode};
+
+    #[test]
+    fn a_step_travels_in_the_message() {
+        let sent = WireError::new(ErrorCode::NotFound, "gone: for good").in_step("cannot list /a");
+        assert_eq!(decode(&encode(&sent)), Ok(sent));
+        for (message, step, reason) in [
+            ("cannot list /a: gone: for good", Some("cannot list /a"), "gone: for good"),
+            ("cannot list /a", Some("cannot list /a"), "cannot list /a"),
+            ("m1: cannot list /a", None, "m1: cannot list /a"),
+        ] {
+            let error: WireError = decode(&encode(&WireError::new(ErrorCode::NotFound, message))).unwrap();
+            assert_eq!((error.step.as_deref(), error.reason()), (step, reason));
+        }
+    }
 
     #[test]
     fn a_cause_keeps_its_bytes_and_ends_with_its_action() {
