@@ -7,6 +7,8 @@ use std::fmt::{Display, Write as _};
 use quick_xml::escape::escape;
 use s3s::HttpResponse;
 
+use super::xml_tree::Element;
+
 /// A sequence of elements.
 #[derive(Debug, Default)]
 #[must_use]
@@ -21,6 +23,11 @@ impl Xml {
     /// Adds an element that contains text.
     pub(crate) fn text(self, name: &str, text: impl Display) -> Self {
         self.markup(name, &escape(text.to_string()))
+    }
+
+    /// Adds text without an element around it.
+    pub(crate) fn content(self, text: &str) -> Self {
+        self.append(Self(escape(text).into_owned()))
     }
 
     /// As [`Self::text`], but adds nothing for `None`.
@@ -39,6 +46,18 @@ impl Xml {
     /// Adds an element that contains other elements.
     pub(crate) fn child(self, name: &str, content: Self) -> Self {
         self.markup(name, &content.0)
+    }
+
+    /// As [`Self::child`], for an element that states its type in the attribute `xsi:type`.
+    pub(crate) fn typed_child(mut self, name: &str, kind: &'static str, content: Self) -> Self {
+        let attribute = r#" xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type=""#;
+        self.0.extend(["<", name, attribute, kind, "\">", &content.0, "</", name, ">"]);
+        self
+    }
+
+    /// Adds an element that was parsed.
+    pub(crate) fn element(self, element: &Element) -> Self {
+        self.append(Self(element.to_xml()))
     }
 
     /// Adds the elements of `rest`.

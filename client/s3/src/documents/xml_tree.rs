@@ -121,18 +121,9 @@ impl Element {
     /// Returns the element as XML, without a declaration or a namespace.
     pub(crate) fn to_xml(&self) -> String {
         let children: String = self.children.iter().map(Self::to_xml).collect();
-        element(&self.name, &(escape(&self.text) + &children))
+        let (name, text) = (&self.name, partial_escape(&self.text));
+        format!("<{name}>{text}{children}</{name}>")
     }
-}
-
-/// Returns `text` in a form that a parser reads back as the same text.
-pub(crate) fn escape(text: &str) -> String {
-    partial_escape(text).replace('\r', "&#13;")
-}
-
-/// Returns the element `name` around `content`, which is XML.
-pub(crate) fn element(name: &str, content: &str) -> String {
-    format!("<{name}>{content}</{name}>")
 }
 
 /// Returns the document of a response whose root element is `root`.

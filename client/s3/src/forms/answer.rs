@@ -6,7 +6,8 @@ use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use s3s::HttpResponse;
 
 use super::fields::Form;
-use crate::documents::xml_tree::{document, element, escape};
+use crate::documents::xml_output::Xml;
+use crate::documents::xml_tree::document;
 use crate::http::headers::header;
 
 /// The ASCII characters that a browser would encode in a URL.
@@ -23,14 +24,9 @@ pub(crate) fn respond(form: &Form, bucket: &str, bucket_url: &str, response: &mu
         }
         (None, Some("200")) => StatusCode::OK,
         (None, Some("201")) => {
-            let fields = [
-                ("Location", &*location),
-                ("Bucket", bucket),
-                ("Key", form.key()),
-                ("ETag", &etag),
-            ];
-            let content = fields.map(|(name, text)| element(name, &escape(text))).concat();
-            *response.body_mut() = document(&element("PostResponse", &content)).into();
+            let content = Xml::default().text("Location", &*location).text("Bucket", bucket);
+            let content = content.text("Key", form.key()).etag(etag.trim_matches('"'));
+            *response.body_mut() = document(&content.into_root("PostResponse")).into();
             let headers = response.headers_mut();
             headers.remove(CONTENT_LENGTH);
             headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/xml"));

@@ -15,7 +15,6 @@ use s3s::{HttpResponse, S3Result, s3_error};
 
 use crate::command::args::DEFAULT_REGION;
 use crate::documents::xml_output::Xml;
-use crate::documents::xml_tree::element;
 use crate::errors::from_cluster;
 use crate::http::headers::value;
 use crate::http::response;
@@ -101,7 +100,8 @@ pub(crate) async fn head(request: &Verified) -> S3Result<HttpResponse> {
 pub(crate) async fn location(request: &Verified) -> S3Result<HttpResponse> {
     request.locate_bucket()?.require().await?;
     let region = &request.gateway.region;
-    let constraint = element("LocationConstraint", if region == DEFAULT_REGION { "" } else { region });
+    let region = if region == DEFAULT_REGION { "" } else { region };
+    let constraint = Xml::default().content(region).into_root("LocationConstraint");
     Ok(response::xml(&constraint, HeaderMap::new()))
 }
 

@@ -3,7 +3,8 @@
 use s3s::{S3Result, s3_error};
 
 use crate::documents::xml_input::malformed;
-use crate::documents::xml_tree::{Element, element};
+use crate::documents::xml_output::Xml;
+use crate::documents::xml_tree::Element;
 
 /// The elements of a public access block, in the order of the fields of [`PublicAccessBlock`].
 const SWITCHES: [&str; 4] = [
@@ -72,8 +73,8 @@ impl PublicAccessBlock {
         let switches = SWITCHES
             .iter()
             .zip(values)
-            .map(|(name, is_on)| element(name, &is_on.to_string()));
-        element("PublicAccessBlockConfiguration", &String::from_iter(switches))
+            .fold(Xml::default(), |xml, (name, is_on)| xml.text(name, is_on));
+        switches.into_root("PublicAccessBlockConfiguration")
     }
 }
 
@@ -106,9 +107,7 @@ impl Ownership {
     /// Returns the `OwnershipControls` element for the ownership `name`. Fails with `InvalidArgument` if there is no such ownership.
     pub(crate) fn document(name: &str) -> S3Result<String> {
         Self::named(name).ok_or_else(|| s3_error!(InvalidArgument, "{name:?} is not a valid object ownership."))?;
-        Ok(element(
-            "OwnershipControls",
-            &element("Rule", &element("ObjectOwnership", name)),
-        ))
+        let rule = Xml::default().text("ObjectOwnership", name);
+        Ok(Xml::default().child("Rule", rule).into_root("OwnershipControls"))
     }
 }

@@ -10,7 +10,8 @@ use s3s::{S3Error, S3Result, s3_error};
 pub(crate) use controls::{Ownership, PublicAccessBlock};
 pub(crate) use place::{Place, withdrawal};
 
-use crate::documents::xml_tree::{Element, element};
+use crate::documents::xml_output::Xml;
+use crate::documents::xml_tree::Element;
 use crate::http::headers::header;
 use crate::objects::attributes;
 
@@ -94,19 +95,17 @@ impl Acl {
 
     /// Returns the `AccessControlPolicy` element.
     pub(crate) fn to_xml(self) -> String {
-        let grant = |kind, grantee: &str, permission| {
-            format!(
-                "<Grant><Grantee xmlns:xsi=\"http://www.w3.org/2001/XMLSchema-instance\" xsi:type=\"{kind}\">{grantee}\
-                 </Grantee><Permission>{permission}</Permission></Grant>"
-            )
+        let grant = |kind, grantee, permission: &str| {
+            let grant = Xml::default().typed_child("Grantee", kind, grantee);
+            grant.text("Permission", permission)
         };
-        let owner = element("ID", OWNER) + &element("DisplayName", OWNER);
-        let mut grants = grant("CanonicalUser", &owner, "FULL_CONTROL");
+        let owner = || Xml::default().text("ID", OWNER).text("DisplayName", OWNER);
+        let mut grants = Xml::default().child("Grant", grant("CanonicalUser", owner(), "FULL_CONTROL"));
         if self == Self::PublicRead {
-            grants += &grant("Group", &element("URI", EVERYONE), "READ");
+            grants = grants.child("Grant", grant("Group", Xml::default().text("URI", EVERYONE), "READ"));
         }
-        let content = element("Owner", &owner) + &element("AccessControlList", &grants);
-        element("AccessControlPolicy", &content)
+        let policy = Xml::default().child("Owner", owner());
+        policy.child("AccessControlList", grants).into_root("AccessControlPolicy")
     }
 }
 

@@ -5,7 +5,8 @@ use hyper::{HeaderMap, StatusCode};
 use s3s::{HttpResponse, S3Error, S3Result};
 
 use crate::access::acl::{Acl, Ownership};
-use crate::documents::xml_tree::{Element, element};
+use crate::documents::xml_output::Xml;
+use crate::documents::xml_tree::Element;
 use crate::errors;
 use crate::http::response;
 use crate::settings::{Kind, Settings, Stored};
@@ -48,10 +49,8 @@ pub(super) fn policy_status(stored: &Stored) -> S3Result<HttpResponse> {
         .document(Kind::Policy)
         .ok_or_else(|| absent("NoSuchBucketPolicy"))?;
     let is_public = Settings::new(stored).has_public_policy();
-    Ok(xml(&element(
-        "PolicyStatus",
-        &element("IsPublic", &is_public.to_string()),
-    )))
+    let status = Xml::default().text("IsPublic", is_public);
+    Ok(xml(&status.into_root("PolicyStatus")))
 }
 
 /// Returns the response to a request that has put a setting.

@@ -6,7 +6,8 @@ use s3s::{S3Error, S3Result};
 use crate::access::acl::{Acl, Ownership, PUBLIC_READ};
 use crate::access::policy::{Action, Target};
 use crate::access::rights::Rights;
-use crate::documents::xml_tree::{Element, element};
+use crate::documents::xml_output::Xml;
+use crate::documents::xml_tree::Element;
 use crate::errors;
 use crate::http::headers::header;
 use crate::settings::{Kind, Settings};
@@ -29,11 +30,8 @@ pub(crate) fn initial_settings(
         documents.push((Kind::Ownership, Ownership::document(ownership)?));
     }
     if let Some(tags) = tags.filter(|tags| !tags.children().is_empty()) {
-        let set = element(
-            "TagSet",
-            &String::from_iter(tags.children().iter().map(Element::to_xml)),
-        );
-        documents.push((Kind::Tags, element("Tagging", &set)));
+        let set = tags.children().iter().fold(Xml::default(), Xml::element);
+        documents.push((Kind::Tags, Xml::default().child("TagSet", set).into_root("Tagging")));
     }
     let mut settings = Settings::default();
     for (kind, document) in &documents {
