@@ -13,6 +13,7 @@ use crate::args::space::erasure::{Erasure, ErasureClear, ErasureDecode, ErasureS
 use crate::context::Context;
 use crate::print::object;
 use crate::print::print_text;
+use crate::storage::policies_for;
 
 pub(crate) async fn run(context: &Context, command: Erasure) -> Result<(), Failure> {
     match command {
@@ -81,10 +82,8 @@ async fn status(context: &Context, arguments: ErasureStatus) -> Result<(), Failu
     let (own, bytes) = context
         .until_stopped(async { Ok(context.operator.erasure_usage(&path).await?) })
         .await?;
-    let inside = format!("{}/", path.as_str().trim_end_matches('/'));
-    let mut policies = context.operator.erasure_policies().await?;
-    policies.retain(|other| other.path.starts_with(&inside) || Some(other) == own.as_ref());
-    policies.sort_by(|one, other| one.path.cmp(&other.path));
+    let all = context.operator.erasure_policies().await?;
+    let policies = policies_for(&path, own.as_ref(), all, |policy| &policy.path);
     let records = policies.iter().map(policy_json);
     let record = object()
         .with("path", &path)

@@ -101,10 +101,8 @@ async fn status(context: &Context, arguments: StorageStatus) -> Result<(), Failu
     let (own, bytes) = context
         .until_stopped(async { Ok(context.operator.storage_usage(&path).await?) })
         .await?;
-    let inside = format!("{}/", path.as_str().trim_end_matches('/'));
-    let mut policies = context.operator.storage_policies().await?;
-    policies.retain(|other| other.path.starts_with(&inside) || Some(other) == own.as_ref());
-    policies.sort_by(|one, other| one.path.cmp(&other.path));
+    let all = context.operator.storage_policies().await?;
+    let policies = policies_for(&path, own.as_ref(), all, |policy| &policy.path);
     let records = policies.iter().map(policy_json);
     let record = object()
         .with("path", &path)
@@ -112,6 +110,14 @@ async fn status(context: &Context, arguments: StorageStatus) -> Result<(), Failu
         .with("bytes", &bytes);
     let shown = render(&path, &policies, &bytes, arguments.printing.bytes);
     print_text(arguments.printing.output, &record, &shown)
+}
+
+/// Returns the policies that matter to `path`, sorted by directory: the one that it has or inherits, and those below it.
+pub(crate) fn policies_for<P: PartialEq>(path: &FsPath, own: Option<&P>, mut all: Vec<P>, directory: fn(&P) -> &str) -> Vec<P> {
+    let inside = format!("{}/", path.as_str().trim_end_matches('/'));
+    all.retain(|policy| directory(policy).starts_with(&inside) || Some(policy) == own);
+    all.sort_by(|one, other| directory(one).cmp(directory(other)));
+    all
 }
 
 fn render(path: &FsPath, policies: &[StorageDirectory], bytes: &StorageUsage, exact: bool) -> String {
