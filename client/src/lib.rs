@@ -83,8 +83,8 @@
 //!
 //! # Features
 //!
-//! `terminal`, on by default, adds the module `terminal`, with which command-line tools print. Programs that only store
-//! files save its dependencies with `default-features = false`.
+//! `terminal`, on by default, adds the tables and progress bars of Gabion's own programs. Other programs save its
+//! dependencies with `default-features = false`.
 
 // The folders are layers, and each uses only those before it: `policy`, `base`, `local`, `connections`, `data`, `api`, `procedures`
 // and `terminal`. ARCHITECTURE.md describes them.
@@ -96,6 +96,7 @@ mod local;
 mod policy;
 pub mod procedures;
 #[cfg(feature = "terminal")]
+#[doc(hidden)]
 pub mod terminal;
 #[cfg(test)]
 mod tests;
@@ -103,8 +104,6 @@ mod tests;
 #[doc(hidden)]
 pub use api::admin::StoredExtent;
 pub use api::admin::{Operator, ScrubStarted};
-#[doc(hidden)]
-pub use api::buffered;
 pub use api::builder::ClientBuilder;
 pub use api::client::{Client, Removed};
 pub use api::file::File;
@@ -118,18 +117,18 @@ pub use api::mount::leases::Leases;
 pub use api::mount::write_back::WriteBackSession;
 pub use api::namespace::{At, CopyOptions, DirOptions, LinkOptions, Trashed, TreeCopier, Walk, snapshot_path};
 pub use api::unlinked_file::KeptOpen;
-pub use api::{objects, versions};
+pub use api::versions;
+#[doc(hidden)]
+pub use api::{buffered, objects};
 pub use base::config::{ClientTls, Config, DiskCacheConfig, Settings};
 pub use base::error::Error;
-#[doc(hidden)]
-pub use connections::masters::for_actors;
 pub use connections::masters::on_behalf_of;
 #[doc(hidden)]
-pub use connections::masters::verbatim;
+pub use connections::masters::{for_actors, verbatim};
 pub use data::disk_cache::DiskCache;
 #[doc(hidden)]
-pub use data::read::CachedFile;
-pub use data::read::{DownloadOptions, FilePart, FileReader, FileStream, ResumedDownload};
+pub use data::read::{CachedFile, FilePart};
+pub use data::read::{DownloadOptions, FileReader, FileStream, ResumedDownload};
 #[doc(hidden)]
 pub use data::write::QueuedChange;
 pub use data::write::{Appender, CreateOptions, FileWriter, RangeWrite, ResumedUpload, WriteStream};

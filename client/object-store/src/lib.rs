@@ -3,7 +3,7 @@
 //! gateway.
 //!
 //! [`GabionStore`] says what is promised. Objects are plain files, and have the same ETags and attributes as through the
-//! S3 gateway ([`gabion_client::objects`]).
+//! S3 gateway.
 
 mod convert;
 mod listing;

@@ -35,7 +35,6 @@ const TIME_DIGITS: usize = 12;
 
 /// Returns the path that salvage gives a part of the upload `id` of `object`: the parts of an upload are listed in their
 /// order, in a directory beside the object. Returns `None` if that path is too long.
-#[doc(hidden)]
 #[must_use]
 pub fn salvaged_part_path(object: &FsPath, id: &str, number: impl std::fmt::Display) -> Option<FsPath> {
     FsPath::parse(&format!("{object}.parts-{id}/{number:05}")).ok()
@@ -147,7 +146,6 @@ pub async fn remove_empty_parents(
 ///
 /// # Errors
 /// As [`crate::At::stat`] for its parent.
-#[doc(hidden)]
 pub async fn permissions_if_recreated(client: &Client, directory: &FsPath) -> Result<Permissions, Error> {
     let mut above = Permissions::default();
     if let Some((parent, _)) = directory.parent_and_name() {
@@ -162,7 +160,6 @@ pub async fn permissions_if_recreated(client: &Client, directory: &FsPath) -> Re
 ///
 /// # Errors
 /// Any error of reaching the masters ([`Error`]).
-#[doc(hidden)]
 pub async fn implicit(client: &Client, mut options: ChangeOptions) -> Result<ChangeOptions, Error> {
     // A client learns the feature level with its session.
     client.state.masters.session().await?;
@@ -173,7 +170,6 @@ pub async fn implicit(client: &Client, mut options: ChangeOptions) -> Result<Cha
 }
 
 /// Returns the filter for what decides whether an empty directory may be removed.
-#[doc(hidden)]
 #[must_use]
 pub fn directory_filter() -> AttributeFilter {
     let fields = [Computed::Revision, Computed::DirectoryUse];
@@ -203,7 +199,6 @@ async fn remove_if_unused(client: &Client, directory: &FsPath, mut options: Chan
 ///
 /// # Errors
 /// As [`crate::At::move_over`]. [`ErrorCode::PreconditionFailed`] if something else is at `from` by now.
-#[doc(hidden)]
 pub async fn move_file(
     client: &Client,
     found: &Metadata,
@@ -225,7 +220,6 @@ pub async fn move_file(
 ///
 /// # Errors
 /// The error of the first action that fails, and any error of reaching the masters ([`Error`]).
-#[doc(hidden)]
 pub async fn edit_together<const N: usize>(
     client: &Client,
     edits: [(&FsPath, EditAction, ChangeOptions); N],

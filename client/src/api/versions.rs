@@ -122,6 +122,7 @@ impl At {
     ///
     /// # Errors
     /// [`ErrorCode::InvalidArgument`] if it does not.
+    #[doc(hidden)]
     pub async fn check_retention(&self, path: &FsPath, until_ms: i64) -> Result<(), Error> {
         let action = EditAction::Version(VersionAction::CheckRetention { until_ms });
         let answer = self.send(self.base, path, action, ChangeOptions::default()).await;

@@ -40,7 +40,6 @@ impl Failure {
     ///
     /// # Errors
     /// A failure that names the options for HTTPS and for plain HTTP.
-    #[doc(hidden)]
     pub fn unless_loopback(address: std::net::SocketAddr) -> Result<(), Self> {
         address.ip().to_canonical().is_loopback().ok_or_else(|| {
             Self::usage(
@@ -134,7 +133,6 @@ impl Failure {
     }
 
     /// Writes the report to standard error, and returns the exit code. It is for Gabion's own programs.
-    #[doc(hidden)]
     #[must_use]
     pub fn print(self) -> u8 {
         if let Some(report) = self.report() {
@@ -164,7 +162,6 @@ impl Failure {
     }
 
     /// Whether the failure has this code. It is for Gabion's own programs.
-    #[doc(hidden)]
     #[must_use]
     pub fn is(&self, code: ErrorCode) -> bool {
         self.name() == code.name()

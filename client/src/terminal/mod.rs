@@ -1,4 +1,4 @@
-//! Prints the results, errors and progress of the library in a command-line tool.
+//! Prints the results, errors and progress of the library for Gabion's own programs. It is no part of the stable API.
 //!
 //! Nothing here uses a cluster, and programs that store files do not need it. Standard output is for data and goes
 //! through [`output::Output`]; everything else goes to standard error.
@@ -20,14 +20,8 @@ pub mod people {
     pub use crate::local::user_names::{Names, UserNames};
 }
 
-// For Gabion's own programs: no part of the stable API.
-#[doc(hidden)]
 pub use events::show_events;
 pub use failure::{Failure, Tally};
-#[doc(hidden)]
-pub use gabion_terminal::{Columns, ago, or_dash};
-pub use gabion_terminal::{progress, text, time};
-#[doc(hidden)]
-pub use output::print;
-pub use output::{Format, Output, Table};
+pub use gabion_terminal::{Columns, ago, or_dash, progress, text, time};
+pub use output::{Format, Output, Table, print};
 pub use progress::{FileProgress, Progress};

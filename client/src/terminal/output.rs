@@ -121,7 +121,6 @@ impl Output {
 ///
 /// # Errors
 /// [`Failure`] if standard output cannot be written.
-#[doc(hidden)]
 pub fn print<T: Serialize>(
     format: Format,
     whole: &impl Serialize,

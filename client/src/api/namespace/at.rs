@@ -147,6 +147,7 @@ impl At {
 
     /// Returns by how many bytes the quotas let the base grow, which is a file or a directory; `u64::MAX` if none limits it. A
     /// file cannot grow at all if a write would fail to keep its old version.
+    #[doc(hidden)]
     pub async fn growth_left(&self) -> Result<u64, Error> {
         self.forecast(false).await
     }

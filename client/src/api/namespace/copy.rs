@@ -87,6 +87,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::compose`]; [`ErrorCode::Conflict`] if `source` was changed or replaced.
+    #[doc(hidden)]
     pub async fn copy_version(
         &self,
         source: &FsPath,

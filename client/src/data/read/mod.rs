@@ -219,6 +219,7 @@ impl FileReader {
     /// # Errors
     /// [`ErrorCode::NotFound`] if the file was removed and its space was needed, [`ErrorCode::Conflict`] if it was
     /// changed meanwhile, and any error of reaching the masters ([`Error`]).
+    #[doc(hidden)]
     pub async fn all_extents(&self) -> Result<(Entry, Vec<Extent>), Error> {
         let mut extents = Vec::new();
         let mut offset = 0;

@@ -238,6 +238,7 @@ impl FileStream {
     ///
     /// # Errors
     /// As [`Self::next`].
+    #[doc(hidden)]
     pub async fn next_part(&mut self) -> Result<Option<FilePart>, Error> {
         // An earlier call of `AsyncRead` may have been cancelled, or may have left part of a piece.
         std::future::poll_fn(|context| self.poll_reading(context)).await?;

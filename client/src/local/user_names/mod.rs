@@ -58,13 +58,11 @@ impl Names {
     }
 
     /// Returns the name that `number` had when it was last looked up.
-    #[doc(hidden)]
     pub fn known_name(&self, number: u32) -> Option<String> {
         self.0.as_ref()?.names.known(&number)
     }
 
     /// Returns the number that `name` had when it was last looked up, or that it spells.
-    #[doc(hidden)]
     pub fn known_number(&self, name: &str) -> Option<u32> {
         let known = self.0.as_ref().and_then(|tables| tables.numbers.known(name));
         // The highest number means "no change" to the kernel.
@@ -72,13 +70,11 @@ impl Names {
     }
 
     /// Returns whether the system has said that `name` does not exist, rather than failed to answer.
-    #[doc(hidden)]
     pub fn is_known_to_be_missing(&self, name: &str) -> bool {
         self.0.as_ref().is_some_and(|tables| tables.numbers.is_missing(name))
     }
 
     /// Looks up the names of `numbers` for [`Self::known_name`], and waits a short time at most.
-    #[doc(hidden)]
     pub async fn learn_names(&self, numbers: &[u32]) {
         if let Some(tables) = &self.0 {
             tables.names.refresh(Vec::from_iter(numbers).as_slice()).await;
@@ -89,7 +85,6 @@ impl Names {
     }
 
     /// Looks up the numbers of `names` for [`Self::known_number`], and waits a short time at most.
-    #[doc(hidden)]
     pub async fn learn_numbers(&self, names: &[&str]) {
         if let Some(tables) = &self.0 {
             tables.numbers.refresh(names).await;
@@ -121,7 +116,6 @@ impl UserNames {
     ///
     /// # Errors
     /// If that service fails.
-    #[doc(hidden)]
     pub fn account(&self, name: &str) -> std::io::Result<Option<gabion_protocol::permissions::Account>> {
         let Some(user) = User::from_name(name)? else {
             return Ok(None);
@@ -155,7 +149,6 @@ impl UserNames {
     }
 
     /// Returns the users or the groups.
-    #[doc(hidden)]
     pub fn of(&self, class: Class) -> &Names {
         match class {
             Class::User => &self.users,

@@ -106,7 +106,7 @@ impl Status {
     ///
     /// # Errors
     /// [`ErrorCode::Conflict`], which names those servers.
-    pub fn check_ready(&self) -> Result<(), Error> {
+    fn check_ready(&self) -> Result<(), Error> {
         let (level, newest) = (self.level, self.newest_level);
         if self.can_finish || level >= newest {
             return Ok(());
