@@ -113,7 +113,12 @@ async fn status(context: &Context, arguments: StorageStatus) -> Result<(), Failu
 }
 
 /// Returns the policies that matter to `path`, sorted by directory: the one that it has or inherits, and those below it.
-pub(crate) fn policies_for<P: PartialEq>(path: &FsPath, own: Option<&P>, mut all: Vec<P>, directory: fn(&P) -> &str) -> Vec<P> {
+pub(crate) fn policies_for<P: PartialEq>(
+    path: &FsPath,
+    own: Option<&P>,
+    mut all: Vec<P>,
+    directory: fn(&P) -> &str,
+) -> Vec<P> {
     let inside = format!("{}/", path.as_str().trim_end_matches('/'));
     all.retain(|policy| directory(policy).starts_with(&inside) || Some(policy) == own);
     all.sort_by(|one, other| directory(one).cmp(directory(other)));

@@ -51,7 +51,8 @@ impl Xml {
     /// As [`Self::child`], for an element that states its type in the attribute `xsi:type`.
     pub(crate) fn typed_child(mut self, name: &str, kind: &'static str, content: Self) -> Self {
         let attribute = r#" xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type=""#;
-        self.0.extend(["<", name, attribute, kind, "\">", &content.0, "</", name, ">"]);
+        self.0
+            .extend(["<", name, attribute, kind, "\">", &content.0, "</", name, ">"]);
         self
     }
 

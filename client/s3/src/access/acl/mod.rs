@@ -105,7 +105,9 @@ impl Acl {
             grants = grants.child("Grant", grant("Group", Xml::default().text("URI", EVERYONE), "READ"));
         }
         let policy = Xml::default().child("Owner", owner());
-        policy.child("AccessControlList", grants).into_root("AccessControlPolicy")
+        policy
+            .child("AccessControlList", grants)
+            .into_root("AccessControlPolicy")
     }
 }
 

@@ -3,6 +3,7 @@
 mod damaged_rows;
 mod put_off_rows;
 mod succession;
+mod undecodable;
 mod unsynced_entries;
 
 use std::collections::BTreeSet;
