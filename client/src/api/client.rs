@@ -375,7 +375,8 @@ impl Client {
     /// # Errors
     /// As [`Self::create`], except [`ErrorCode::TooFewServers`]: no chunkserver is needed.
     pub async fn create_empty(&self, path: &FsPath, options: CreateOptions) -> Result<Entry, Error> {
-        let created = crate::data::write::create_empty(&self.state, path, options.into(), ChangeOptions::default());
+        let options = options.with_umask(self.state.config.umask);
+        let created = crate::data::write::create_empty(&self.state, path, options, ChangeOptions::default());
         Ok(created.await?.entry)
     }
 

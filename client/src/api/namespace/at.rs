@@ -7,7 +7,7 @@ use gabion_protocol::messages::master::{
     AttributeFilter, AttributeUpdate, ChangeOptions, Edit, EditAction, Entry, Metadata, MetadataPage, MetadataQuery,
     MetadataRead, Op, Precondition, Query, QuotaReport, Response, VersionAction,
 };
-use gabion_protocol::permissions::{AskedMode, NewEntry};
+use gabion_protocol::permissions::{AskedMode, NewEntry, NewMode};
 use gabion_protocol::{ErrorCode, FsPath, Ino, WireError, previous};
 
 use crate::base::error::{Context as _, unpack};
@@ -175,7 +175,9 @@ impl At {
         directory: DirOptions,
         options: ChangeOptions,
     ) -> Result<Metadata, Error> {
-        let (parents, mode) = (directory.parents, AskedMode::new(directory.mode, NewEntry::Directory));
+        let usual = NewMode::create(NewEntry::Directory, self.state.config.umask);
+        let mode = AskedMode::new(directory.mode.or(Some(usual)), NewEntry::Directory);
+        let parents = directory.parents;
         self.change(
             "create the directory",
             path,
@@ -193,7 +195,7 @@ impl At {
         options: ChangeOptions,
     ) -> Result<Metadata, Error> {
         let action = EditAction::CreateFile {
-            options: file.into(),
+            options: file.with_umask(self.state.config.umask),
             chunk: None,
         };
         self.change("create", path, action, options).await

@@ -47,7 +47,8 @@ pub(crate) async fn upload_file(
     let length = source.length;
     if length == 0 {
         // One log entry instead of two.
-        let created = create_empty(client, path, options.into(), ChangeOptions::default());
+        let options = options.with_umask(client.config.umask);
+        let created = create_empty(client, path, options, ChangeOptions::default());
         return Ok(created.await?.entry);
     }
     let options = CreateOptions {

@@ -44,6 +44,14 @@ setters!(CreateOptions {
     length_hint: u64 = Some(length_hint);
 });
 
+impl CreateOptions {
+    /// Returns the options for a command of a client with this `umask`. Masters at level 5 learn of the umask only from the mode.
+    pub(crate) fn with_umask(&self, umask: u32) -> UploadOptions {
+        let mode = self.mode.unwrap_or_else(|| NewMode::create(NewEntry::File, umask));
+        self.clone().mode(mode).into()
+    }
+}
+
 impl From<CreateOptions> for UploadOptions {
     fn from(options: CreateOptions) -> Self {
         Self {

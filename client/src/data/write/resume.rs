@@ -61,7 +61,7 @@ pub(crate) async fn resume_file(
     let origin_of = |upload: &Upload| [upload.ino.0.to_be_bytes().to_vec(), state.to_bytes()].concat();
     let mut resumed = ResumedUpload::default();
     let (upload, beginning) = loop {
-        let opened = Upload::resume(client, path, options.clone().into(), length).await;
+        let opened = Upload::resume(client, path, options.with_umask(client.config.umask), length).await;
         let (upload, beginning) = opened.map_err(|error| cannot_write(path, error))?;
         let is_noted = note.as_ref().is_some_and(|note| note.read() == origin_of(&upload));
         if has_crc(&file, length, beginning).await?
@@ -94,7 +94,7 @@ pub(crate) async fn resume_writer(
     options: CreateOptions,
     length: u64,
 ) -> Result<(FileWriter, RunningCrc), Error> {
-    let opened = Upload::resume(client, path, options.clone().into(), length).await;
+    let opened = Upload::resume(client, path, options.with_umask(client.config.umask), length).await;
     let (upload, beginning) = opened.map_err(|error| cannot_write(path, error))?;
     Ok((writer_after(client, path, options, upload, beginning), beginning))
 }

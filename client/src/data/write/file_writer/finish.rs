@@ -70,7 +70,7 @@ impl FileWriter {
 
     /// Makes a file appear that consists of one small packet, or is empty.
     async fn finish_small(&mut self, packet: Option<Packet>, change: ChangeOptions) -> Result<Metadata, Error> {
-        let options = self.options.clone().into();
+        let options = self.options.with_umask(self.client.config.umask);
         let Some(packet) = packet else {
             return create_empty(&self.client, &self.path, options, change).await;
         };

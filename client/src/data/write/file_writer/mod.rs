@@ -163,14 +163,14 @@ impl FileWriter {
         if let Some(upload) = &self.upload {
             return Ok(Arc::clone(upload));
         }
-        let options = self.options.clone();
-        let room = match options.length_hint {
+        let options = self.options.with_umask(self.client.config.umask);
+        let room = match self.options.length_hint {
             Some(length) => SizeHint::Whole { length },
             None => SizeHint::Growing,
         };
         let upload = match &self.target {
             Some(target) => target.open(SizeHint::Appended).await?,
-            None => Upload::open(&self.client, &self.path, options.into(), room).await?,
+            None => Upload::open(&self.client, &self.path, options, room).await?,
         };
         if let Some(progress) = self.progress.take() {
             upload.on_progress(progress);
