@@ -13,6 +13,8 @@ use gabion_tests::command::{Tool, left_in};
 use gabion_tests::load::connect;
 use gabion_tests::proxy::far_away;
 use gabion_tests::{DEADLINE, MIB, content, scaled, until};
+
+use super::equal_crc::record;
 use rustix::process::Signal;
 
 /// From a client to a server, or back.
@@ -116,7 +118,7 @@ fn a_source_that_changes_while_it_is_read_is_told() {
         let tool = cluster.gabion().args(["upload", "--chunk-size", "1MiB"]).arg(&local);
         let running = tool.arg(format!("/{name}")).start();
         valves.await_closed();
-        change(&File::options().write(true).open(&local).unwrap()).unwrap();
+        change(&File::options().read(true).write(true).open(&local).unwrap()).unwrap();
         valves.open();
         (running.wait(), local)
     };
@@ -145,6 +147,19 @@ fn a_source_that_changes_while_it_is_read_is_told() {
     let (ahead, local) = upload("ahead", |file| file.write_all_at(b"other", LENGTH / 2));
     ahead.ok();
     cluster.gabion().arg("check").arg(&local).arg("/ahead").run().ok();
+
+    // Neither the CRC nor the modification time shows this change.
+    let (torn, _) = upload("torn", |file| {
+        let (modified, mut bytes) = (file.metadata()?.modified()?, [0; 8]);
+        for offset in [0, LENGTH / 2] {
+            file.read_exact_at(&mut bytes, offset)?;
+            let masks = std::iter::zip(record(1, 8), record(2, 8));
+            let changed = std::iter::zip(bytes, masks).map(|(byte, (one, other))| byte ^ one ^ other);
+            file.write_all_at(&Vec::from_iter(changed), offset)?;
+        }
+        file.set_modified(modified)
+    });
+    torn.fails(4, &["torn", "changed during the upload"]);
 
     let (cut, _) = upload("short", |file| file.set_len(MIB));
     cut.fails(4, &["short", "was truncated", "from 134217728 to 1048576 bytes"]);

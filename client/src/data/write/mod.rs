@@ -66,6 +66,6 @@ pub use queued::QueuedChange;
 pub(crate) use queued::store_queued;
 pub use range_steps::RangeWrite;
 pub use resume::ResumedUpload;
-pub(crate) use resume::{resume_file, resume_writer};
+pub(crate) use resume::{begins_with, resume_file, resume_writer};
 pub use stream::WriteStream;
 pub(crate) use target::{CachedUploads, Target};

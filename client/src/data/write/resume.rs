@@ -129,11 +129,17 @@ async fn has_stored_bytes(file: &Arc<File>, upload: &Upload, length: u64) -> Res
         return Ok(true);
     }
     let reader = match FileReader::of_upload(&upload.client, upload.ino).await {
-        Ok(reader) => reader.without_disk_cache(),
+        Ok(reader) => reader,
         Err(error) if error.is_transient() => return Err(cannot_write(&upload.path, error)),
         // An upload that cannot be read starts again.
         Err(_) => return Ok(false),
     };
+    begins_with(file, reader, length).await
+}
+
+/// Returns whether the local `file` begins with the first `length` bytes of `reader`.
+pub(crate) async fn begins_with(file: &Arc<File>, reader: FileReader, length: u64) -> Result<bool, Error> {
+    let reader = reader.without_disk_cache();
     for offset in (0..length).step_by(COMPARED_BYTES as usize) {
         let stored = reader.read_at(offset, COMPARED_BYTES.min(length - offset)).await?;
         if read_packet(Arc::clone(file), offset, stored.len()).await?.bytes != stored {

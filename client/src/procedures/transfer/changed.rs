@@ -1,10 +1,12 @@
 //! Detects local files that are changed while they are uploaded.
 
 use std::fs::File;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
 use super::context::Context;
+use crate::data::write::begins_with;
 use crate::local::blocking::local_crc;
 use crate::{Error, ErrorCode, FsPath};
 
@@ -35,11 +37,16 @@ pub(super) async fn require_unchanged(
     let source = source.display();
     let wrong = |error: std::io::Error| Error::file("read", &source, &error);
     let after = file.metadata().map_err(wrong)?;
-    if after.len() == before.len() && after.modified().ok() == before.modified().ok() {
+    // A program can set the modification time back, but not the time of the change.
+    let state = |found: &std::fs::Metadata| (found.len(), found.modified().ok(), found.ctime(), found.ctime_nsec());
+    if state(&after) == state(before) {
         return Ok(());
     }
-    let beginning = local_crc(Arc::new(file), 0, before.len()).await;
-    if beginning.map_err(wrong)? == Some(stored) {
+    let file = Arc::new(file);
+    let beginning = local_crc(Arc::clone(&file), 0, before.len()).await;
+    // If each page of a file ends in its own CRC, any mix of old and new pages has the same CRC.
+    let has_same_bytes = async { begins_with(&file, context.client.open(target).await?, before.len()).await };
+    if beginning.map_err(wrong)? == Some(stored) && context.control.until_cancelled(Box::pin(has_same_bytes)).await? {
         if after.len() > before.len() {
             context.control.note(&format!(
                 "{source} grew during the upload; only its original {} bytes were uploaded",
