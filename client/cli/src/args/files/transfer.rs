@@ -160,7 +160,7 @@ gabion:/path. The contents of SRC are copied directly into DST, not into a subdi
 
 Only files that differ in size or content are transferred. To compare them, the command reads the
 local file and asks the masters for the remote file's hash. When a file on the cluster is
-replaced, its old version does not go to the trash. Symlinks are copied as symlinks. Excluded files
+replaced, its old content goes to the trash. Symlinks are copied as symlinks. Excluded files
 are never transferred, compared or removed. Without --archive, neither are devices and pipes.
 
 With --delete, entries that are not in SRC are removed from DST. Entries on the cluster go to the
