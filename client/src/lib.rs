@@ -122,6 +122,8 @@ pub use api::versions;
 pub use api::{buffered, objects};
 pub use base::config::{ClientTls, Config, DiskCacheConfig, Settings};
 pub use base::error::Error;
+#[doc(hidden)]
+pub use base::umask::process_umask;
 pub use connections::masters::on_behalf_of;
 #[doc(hidden)]
 pub use connections::masters::{for_actors, verbatim};

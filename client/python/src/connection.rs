@@ -1,6 +1,7 @@
 //! The settings of a client, and the client itself.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use gabion_client::{Client, Config, KeyFile};
@@ -8,6 +9,7 @@ use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 
 use crate::call::Call;
+use crate::clients::Clients;
 use crate::convert::{Path, exception};
 use crate::names::Names;
 use crate::read::{Reader, Source};
@@ -84,7 +86,7 @@ impl Settings {
 #[pyclass(frozen)]
 pub(crate) struct Connection {
     source: Local<Source>,
-    umask: u32,
+    clients: Local<Arc<Clients>>,
 }
 
 impl Connection {
@@ -92,8 +94,8 @@ impl Connection {
         self.source.get().cloned()
     }
 
-    fn client(&self) -> PyResult<Client> {
-        Ok(self.source.get()?.client.clone())
+    fn creator(&self) -> PyResult<Client> {
+        Ok(self.clients.get()?.creator()?.0)
     }
 }
 
@@ -104,18 +106,18 @@ impl Connection {
         let client = runtime::current()?.block_on(Client::connect_lazily(settings.0.clone()));
         let client = client.map_err(|error| exception(py, &error, None))?;
         Ok(Self {
+            clients: Local::new(Arc::new(Clients::new(client.clone(), settings.0.umask))),
             source: Local::new(Source::new(client, settings.0.memory_bytes_max)),
-            umask: settings.0.umask,
         })
     }
 
     fn open_session(&self) -> PyResult<Call> {
-        let client = self.client()?;
+        let client = self.source()?.client;
         Call::start(async move { client.open_session().await })
     }
 
     fn names(&self) -> PyResult<Names> {
-        Ok(Names::new(self.client()?, self.umask))
+        Ok(Names::new(Arc::clone(self.clients.get()?)))
     }
 
     fn open(&self, path: Path) -> PyResult<Call> {
@@ -138,11 +140,11 @@ impl Connection {
     }
 
     fn create(&self, path: Path, options: write::Options) -> PyResult<Call> {
-        write::create(self.client()?, path.0, &options)
+        write::create(self.creator()?, path.0, &options)
     }
 
     fn write(&self, path: Path, data: &Bound<'_, PyAny>, options: write::Options) -> PyResult<Call> {
-        write::one(self.client()?, path.0, data, &options)
+        write::one(self.creator()?, path.0, data, &options)
     }
 
     fn write_many(
@@ -151,18 +153,18 @@ impl Connection {
         options: write::Options,
         concurrency: usize,
     ) -> PyResult<Call> {
-        write::many(self.client()?, files, &options, concurrency)
+        write::many(self.creator()?, files, &options, concurrency)
     }
 
     fn edit(&self, path: Path, create: Option<write::Options>) -> PyResult<Call> {
-        Call::start(edit::open(self.client()?, path.0, create.map(|options| options.file())))
+        Call::start(edit::open(self.creator()?, path.0, create.map(|options| options.file())))
     }
 
     fn append(&self, path: Path, record: &[u8]) -> PyResult<Call> {
-        Call::start(edit::append(self.client()?, path.0, record.to_vec()))
+        Call::start(edit::append(self.creator()?, path.0, record.to_vec()))
     }
 
     fn transfer(&self, local: PathBuf, remote: Path, options: transfer::Options) -> PyResult<Call> {
-        transfer::start(self.client()?, local, remote.0, options)
+        transfer::start(self.creator()?, local, remote.0, options)
     }
 }

@@ -20,6 +20,7 @@
 
 mod buffer;
 mod call;
+mod clients;
 mod connection;
 mod convert;
 mod destination;

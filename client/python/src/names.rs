@@ -1,5 +1,7 @@
 //! The calls that need only the masters.
 
+use std::sync::Arc;
+
 use gabion_client::procedures::restore;
 use gabion_client::{
     AttributeFilter, Client, CopyOptions, DirOptions, Error, Ino, LinkOptions, Precondition, QuotaChange, QuotaLimits,
@@ -10,27 +12,31 @@ use gabion_protocol::permissions::{NewEntry, NewMode, Permissions, USUAL_UMASK};
 use pyo3::prelude::*;
 
 use crate::call::{Call, Output};
+use crate::clients::Clients;
 use crate::convert::{self, Path, seconds};
 use crate::runtime::Local;
 
 /// The namespace of a cluster.
 #[pyclass(frozen)]
 pub(crate) struct Names {
-    client: Local<Client>,
-    umask: u32,
+    clients: Local<Arc<Clients>>,
 }
 
 impl Names {
-    pub(crate) fn new(client: Client, umask: u32) -> Self {
-        let client = Local::new(client);
-        Self { client, umask }
+    pub(crate) fn new(clients: Arc<Clients>) -> Self {
+        let clients = Local::new(clients);
+        Self { clients }
     }
 
     fn call<T: Output, F>(&self, work: impl FnOnce(Client) -> F) -> PyResult<Call>
     where
         F: Future<Output = Result<T, Error>> + Send + 'static,
     {
-        Call::start(work(self.client.get()?.clone()))
+        Call::start(work(self.clients.get()?.first.clone()))
+    }
+
+    fn creator(&self) -> PyResult<(Client, u32)> {
+        self.clients.get()?.creator()
     }
 }
 
@@ -68,19 +74,20 @@ impl Names {
     }
 
     fn mkdir(&self, path: Path, mode: Option<u32>, parents: bool) -> PyResult<Call> {
+        let (client, umask) = self.creator()?;
         let asked = match mode {
-            Some(mode) => NewMode::masked(mode, self.umask),
+            Some(mode) => NewMode::masked(mode, umask),
             // A default ACL may allow more than the default mode does.
-            None => NewMode::create(NewEntry::Directory, self.umask | USUAL_UMASK),
+            None => NewMode::create(NewEntry::Directory, umask | USUAL_UMASK),
         };
         let options = DirOptions::default().mode(asked).parents(parents);
-        self.call(|client| async move { client.create_dir_with(&path.0, options).await.map(drop) })
+        Call::start(async move { client.create_dir_with(&path.0, options).await.map(drop) })
     }
 
     /// Creates `path` and its parents. It gets the permissions of a copy of the directory `source`.
     fn mkdir_like(&self, source: Path, path: Path) -> PyResult<Call> {
-        let umask = self.umask;
-        self.call(move |client| async move {
+        let (client, umask) = self.creator()?;
+        Call::start(async move {
             let (source, _) = client.resolve(&source.0).await?;
             let found = client.at(Ino::ROOT).stat(&source, AttributeFilter::All).await?;
             let asked = NewMode::copy(&Permissions::of(&found), NewEntry::Directory, umask);
@@ -125,12 +132,14 @@ impl Names {
 
     fn copy(&self, source: Path, target: Path, parents: bool) -> PyResult<Call> {
         let options = CopyOptions::default().replace(true).parents(parents);
-        self.call(|client| async move { client.copy(&[source.0], &target.0, options).await.map(drop) })
+        let (client, _) = self.creator()?;
+        Call::start(async move { client.copy(&[source.0], &target.0, options).await.map(drop) })
     }
 
     fn copytree(&self, source: Path, target: Path) -> PyResult<Call> {
         let options = CopyOptions::default().parents(true).keep_time(true);
-        self.call(|client| async move { client.copy_tree(&source.0, &target.0, options).await.map(drop) })
+        let (client, _) = self.creator()?;
+        Call::start(async move { client.copy_tree(&source.0, &target.0, options).await.map(drop) })
     }
 
     fn symlink(&self, target: String, path: Path) -> PyResult<Call> {

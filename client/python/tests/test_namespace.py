@@ -135,6 +135,21 @@ def test_new_entries_obey_the_umask(fs, root):
     assert [fs.stat(f"{root}/{name}").st_mode & 0o777 for name in ("d", "d/f")] == [0o700, 0o600]
 
 
+def test_a_umask_applies_as_soon_as_it_is_set(fs, root):
+    fs.write_text(f"{root}/open", "")
+    before = os.umask(0o077)
+    try:
+        fs.write_text(f"{root}/parent/written", "", parents=True)
+        fs.open(f"{root}/opened", "wb").close()
+        fs.append(f"{root}/appended", b"x")
+        fs.copyfile(f"{root}/open", f"{root}/copied")
+        fs.mkdir(f"{root}/made")
+    finally:
+        os.umask(before)
+    fs.write_text(f"{root}/later", "")
+    assert sorted(entry.name for entry in fs.find(root) if entry.st_mode & 0o077) == ["later", "open"]
+
+
 @pytest.mark.parametrize("mode, umask", [(0o755, 0o002), (0o777, 0o077), (0o775, 0o002)])
 def test_mkdir_gives_no_more_than_its_mode_and_the_umask_allow(fs, root, mode, umask):
     script = f"import gabionfs; gabionfs.connect().mkdir('{root}/d', {mode})"

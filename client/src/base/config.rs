@@ -235,7 +235,7 @@ impl Config {
     /// Sets [`Self::umask`] to the one that this process has now. Use it in programs that store files for the user who runs them.
     #[must_use]
     pub fn with_process_umask(mut self) -> Self {
-        self.umask = super::umask::of_process();
+        self.umask = super::umask::process_umask();
         self
     }
 

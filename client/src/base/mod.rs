@@ -5,7 +5,7 @@ pub(crate) mod config;
 mod errno;
 pub(crate) mod error;
 pub(crate) mod options;
-mod umask;
+pub(crate) mod umask;
 
 /// Returns a random number for jitter and session ids. If the system has none to give, the process id is good enough: a
 /// session id also contains the time at which the session was opened.

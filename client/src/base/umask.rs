@@ -4,7 +4,8 @@ use rustix::fs::Mode;
 use rustix::process::umask;
 
 /// Returns the umask of this process.
-pub(super) fn of_process() -> u32 {
+#[must_use]
+pub fn process_umask() -> u32 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let shown = status.lines().find_map(|line| line.strip_prefix("Umask:"));
     let parsed = shown.and_then(|octal| u32::from_str_radix(octal.trim(), 8).ok());

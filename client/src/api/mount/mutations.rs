@@ -25,6 +25,18 @@ impl Client {
         self.state.masters.is_upgraded()
     }
 
+    /// Returns a client with another [`Config::umask`](crate::Config::umask). It has its own session and its own bandwidth limit.
+    ///
+    /// # Panics
+    /// Outside a Tokio runtime.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_umask(&self, umask: u32) -> Self {
+        let mut state = self.state.with_terms(|terms| terms.umask = umask);
+        state.config.umask = umask;
+        Self::run(state)
+    }
+
     /// Returns the mode for a copy of a file that has this `mode`.
     #[doc(hidden)]
     #[must_use]
