@@ -157,7 +157,11 @@ impl Connection {
     }
 
     fn edit(&self, path: Path, create: Option<write::Options>) -> PyResult<Call> {
-        Call::start(edit::open(self.creator()?, path.0, create.map(|options| options.file())))
+        Call::start(edit::open(
+            self.creator()?,
+            path.0,
+            create.map(|options| options.file()),
+        ))
     }
 
     fn append(&self, path: Path, record: &[u8]) -> PyResult<Call> {

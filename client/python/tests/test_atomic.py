@@ -151,6 +151,22 @@ def test_a_file_that_was_handed_to_a_failed_job_is_discarded(fs, path, run, monk
     assert fs.read_text(path) == "good"
 
 
+def after_another_in_pool(file):
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(write_half, file).result()
+        assert pool.submit(fail_halfway, file).exception()
+
+
+@each_opener
+@pytest.mark.parametrize("run", [after_another_in_pool, lambda file: in_task(fail_halfway, file)], ids=["pool", "loop"])
+def test_every_task_that_writes_can_fail_the_file(fs, path, opener, run, monkeypatch):
+    monkeypatch.setattr(gabionfs._exit.program(), "_losses", {})
+    with pytest.warns(gabionfs.DiscardedFileWarning):
+        run(opener(fs, path))
+        gc.collect()
+    assert fs.read_text(path) == "good"
+
+
 def test_endless_recursion_discards_an_unclosed_file(fs, path, monkeypatch):
     monkeypatch.setattr(gabionfs._exit.program(), "_losses", {})
 

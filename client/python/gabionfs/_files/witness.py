@@ -22,6 +22,7 @@ from typing import Any
 _monitoring: Any = getattr(sys, "monitoring", None)
 # The other numbers are reserved for debuggers, profilers and the like.
 _TOOL_IDS = (3, 4)
+_SCHEDULERS = frozenset({"asyncio", "concurrent", "multiprocessing"})
 _NORMAL_EXITS = ("RETURN_", "YIELD_")
 
 
@@ -63,10 +64,10 @@ class Witness:
         self.follow()
 
     def follow(self) -> None:
-        """Observe the callers too if the file has been handed to another thread."""
-        if not self.is_active or threading.get_ident() in self._threads:
+        """Observe the callers too if the file has been handed to another thread or task."""
+        if not self.is_active or (threading.get_ident() in self._threads and not self._is_in_new_task()):
             return
-        self._threads[threading.get_ident()] = None
+        self._threads.setdefault(threading.get_ident())
         frames = [frame for frame in _stack(sys._getframe(1)) if package(frame) not in ("fsspec", "gabionfs")]
         # The outer frames of a pool or an event loop catch exceptions that concern no task.
         frames[1:] = [frame for frame in frames[1:] if package(frame) not in sys.stdlib_module_names]
@@ -79,6 +80,15 @@ class Witness:
             self._threads[threading.get_ident()] = _Tracing.start(self)
         for frame in frames:
             _Observer.of(frame).witnesses.add(self)
+
+    def _is_in_new_task(self) -> bool:
+        """Return whether a pool or an event loop would catch an exception before it reaches an observer."""
+        for frame in _stack(sys._getframe(2)):
+            if isinstance(observer := frame.f_trace, _Observer) and self in observer.witnesses:
+                break
+            if package(frame) in _SCHEDULERS:
+                return True
+        return False
 
     def stop(self) -> None:
         self.is_active = False
