@@ -2,7 +2,9 @@
 
 use gabion_client::objects::{self, ETAG, HEADER_PREFIX, TAGS};
 use gabion_client::{AttributeChange, AttributeFilter, FileReader, KeyQuery, Metadata, Precondition};
-use gabion_protocol::permissions::{self, ACCESS_ACL, Intent, NewEntry, NewMode, Permissions, USUAL_UMASK, decide};
+use gabion_protocol::permissions::{
+    self, ACCESS_ACL, Intent, NewEntry, NewMode, Permissions, USUAL_UMASK, WINDOWS_ACL, decide,
+};
 use gabion_protocol::process::wall_ms;
 use hyper::HeaderMap;
 use hyper::header::HeaderName;
@@ -253,10 +255,12 @@ async fn restored_permissions(source: &Object, old: &Metadata, target: &Object) 
         .cloned()
         .unwrap_or_else(|| permissions::Acl::of_mode(both.mode()));
     let (owner, group) = (Some(both.owner), Some(both.group));
-    Ok(vec![
+    let mut changes = vec![
         attributes::set(ACCESS_ACL, acl.to_string()),
         AttributeChange::Owner { owner, group },
-    ])
+    ];
+    changes.extend(both.windows_acl.map(|acl| attributes::set(WINDOWS_ACL, acl)));
+    Ok(changes)
 }
 
 /// Fails with `AccessDenied` if the copy would get tags from `source` that the requester may not read there, or may not set
