@@ -3,10 +3,13 @@
 use gabion_client::{AttributeChange, AttributeUpdate};
 use gabion_protocol::permissions::DEFAULT_ACL;
 use gabion_tests::mount::Mount;
+use gabion_tests::released::finish_upgrade;
 use gabion_tests::s3::Gateway;
-use gabion_tests::{KIB, MIB, content};
+use gabion_tests::{Cluster, KIB, MIB, content};
 
-use super::{admitted, begin_upload, copy, delete_many, get, in_chunks, put, raw, start, start_alone};
+use super::{
+    Attributes, admitted, begin_upload, copy, delete_many, get, in_chunks, put, raw, set_versioning, start, start_alone,
+};
 
 #[test]
 fn objects_are_files_and_an_etag_never_outlives_its_bytes() {
@@ -340,6 +343,47 @@ fn an_object_keeps_its_encoding_and_its_public_access_until_a_mount_writes_it() 
         let is_public = get(&s3, &format!("{path}?acl")).text().contains("AllUsers");
         assert_eq!(is_public, !encoding.is_empty(), "{script}");
     }
+}
+
+#[test]
+fn an_append_ends_the_encoding_and_the_public_access_during_an_upgrade_too() {
+    let cluster = Cluster::plan().masters(1).chunkservers(3).previous_level().start();
+    let s3 = Gateway::start(&cluster, &["--allow-anonymous"]);
+    s3.create_bucket("data");
+    let append = || cluster.operator().args(["append", "-", "/s3/data/k"]).run_with(b"more").ok();
+    let publish = |target: &str| s3.request("PUT", target).header("x-amz-acl", "public-read");
+    let anonymous = || s3.request("GET", "/data/k").anonymous();
+    publish("/data/k").header("content-encoding", "gzip").body("packed").ok();
+    assert_eq!(anonymous().ok().header("content-encoding"), "gzip");
+    for _ in 0..2 {
+        append();
+        anonymous().fails(403, "AccessDenied");
+        publish("/data/k?acl").ok();
+        assert_eq!(anonymous().ok().header("content-encoding"), "");
+    }
+    copy(&s3, "data/k", "/data/copy").ok();
+    assert_eq!(get(&s3, "/data/copy").header("content-encoding"), "");
+    append();
+    finish_upgrade(&cluster);
+    anonymous().fails(403, "AccessDenied");
+}
+
+#[test]
+fn a_copy_onto_the_same_key_keeps_the_windows_acl() {
+    let (cluster, s3) = start_alone(&[]);
+    let operate = |line: &str| cluster.operator().args(line.split(' ')).run().ok();
+    let windows_acl = || operate("xattr get /s3/data/k security.NTACL").text();
+    put(&s3, "/data/k", "x");
+    operate("xattr set /s3/data/k security.NTACL restricted");
+    // The gateway replaces a hard link with a file of its own.
+    Attributes::new(&cluster).link("/s3/data/k", "/s3/data/link");
+    copy(&s3, "data/k", "/data/k").header("x-amz-metadata-directive", "REPLACE").ok();
+    assert_eq!(windows_acl().trim(), "restricted");
+
+    set_versioning(&s3, "Enabled").ok();
+    s3.request("DELETE", "/data/k").ok();
+    copy(&s3, "data/k?versionId=null", "/data/k").ok();
+    assert_eq!(windows_acl().trim(), "restricted");
 }
 
 #[test]

@@ -277,7 +277,7 @@ pub(super) async fn copy(
 fn publication(import: &Import, object: &Object, acl: Acl) -> Option<Vec<AttributeChange>> {
     Some(match acl {
         Acl::Private => acl::withdrawal(),
-        Acl::PublicRead => Place::new(import.directory?, &object.key).publish(),
+        Acl::PublicRead => Place::new(import.directory?, &object.key).publish(0),
     })
 }
 

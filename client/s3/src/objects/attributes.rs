@@ -78,6 +78,11 @@ pub(crate) fn is_metadata(name: &str) -> bool {
 /// Whether the attribute `name` describes bytes that `file` had before it was changed in place. A tool that trusted it would
 /// skip the changed file.
 fn is_outdated(file: &Metadata, name: &str) -> bool {
+    if name.strip_prefix(HEADER_PREFIX) == Some("content-encoding") {
+        // Until their upgrade is finished, the masters keep the encoding after an append.
+        let uploaded_length = text(file, ETAG).and_then(|stored| stored.split(' ').nth(1));
+        return uploaded_length.is_some_and(|uploaded| uploaded != length(file).to_string());
+    }
     let user_name = name.strip_prefix(USER_PREFIX);
     user_name.is_some_and(|name| CONTENT_DESCRIPTIONS.contains(&name))
         && text(file, METADATA_GENERATION).unwrap_or("0") != file.generation.to_string()
@@ -267,9 +272,9 @@ pub(crate) fn headers(file: &Metadata) -> HeaderMap {
     let mut headers = HeaderMap::new();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
     for name in STORED_HEADERS {
-        if let Some(Ok(value)) = file
-            .attribute(&format!("{HEADER_PREFIX}{name}"))
-            .map(HeaderValue::from_bytes)
+        let attribute = format!("{HEADER_PREFIX}{name}");
+        if let Some(Ok(value)) = file.attribute(&attribute).map(HeaderValue::from_bytes)
+            && !is_outdated(file, &attribute)
         {
             headers.insert(name, value);
         }

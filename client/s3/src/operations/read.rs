@@ -11,9 +11,8 @@ use hyper::{HeaderMap, StatusCode};
 use s3s::dto::{self};
 use s3s::{Body, HttpResponse, S3Error, S3Result, s3_error};
 
-use crate::access::acl::{self, Acl, Place};
+use crate::access::acl::{Acl, Place};
 use crate::access::policy::Action;
-use crate::access::records;
 use crate::access::rights::Rights;
 use crate::errors::{self, from_cluster};
 use crate::http::headers::{date_value, header, parameters, value};
@@ -89,8 +88,7 @@ async fn acl_of(object: &Object, found: &Metadata, bucket: Option<Ino>) -> S3Res
     let (Some(bucket), Acl::PublicRead) = (bucket, Acl::claimed_by(found)) else {
         return Ok(Some(Acl::Private));
     };
-    let filter = records::filter([acl::ATTRIBUTE]);
-    let current = store::optional(object.bucket.names().stat(&object.path, filter).await).map_err(from_cluster)?;
+    let current = store::optional(object.bucket.names().stat(&object.path, Place::filter()).await).map_err(from_cluster)?;
     let same = current.filter(|current| current.version() == found.version());
     Ok(same.map(|same| Place::new(bucket, &object.key).acl_of(&same, &object.bucket.stamps)))
 }

@@ -34,6 +34,7 @@ pub(crate) async fn delete(request: &Verified) -> S3Result<HttpResponse> {
 /// Replaces the tags of the request's object. Fails if there is no such object, or the tags are invalid.
 async fn replace(request: &Verified, tags: &[attributes::Tag]) -> S3Result<HttpResponse> {
     let object = request.locate_object().await?;
-    let changed = Box::pin(object_changes::update(&object, vec![attributes::for_tags(tags)?])).await?;
+    let change = attributes::for_tags(tags)?;
+    let changed = Box::pin(object_changes::update(&object, |_| vec![change.clone()])).await?;
     Ok(response::with_headers(request.version_headers(&changed)))
 }

@@ -26,8 +26,8 @@ use parking_lot::Mutex;
 use s3s::{S3Error, S3Result, s3_error};
 use tokio::sync::OnceCell;
 
-use crate::access::acl;
-use crate::access::records::{self, Stamps};
+use crate::access::acl::Place;
+use crate::access::records::Stamps;
 use crate::errors::{self, from_cluster};
 use crate::objects::imported::NamedId;
 use crate::objects::versions::is_archive_path;
@@ -226,7 +226,7 @@ impl Bucket {
     /// As [`Self::lookup`], and adds the revision, the link count and the record of the ACL. The revision is read first, so a change
     /// that requires it fails if anything in the result is outdated.
     pub(crate) async fn inspect(&self, path: &FsPath) -> S3Result<Option<Metadata>> {
-        let filter = records::filter([acl::ATTRIBUTE]);
+        let filter = Place::filter();
         for _ in 0..ATTEMPTS_MAX {
             let Some(status) = optional(self.names().stat(path, filter.clone()).await).map_err(from_cluster)? else {
                 return Ok(None);

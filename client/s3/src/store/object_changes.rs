@@ -4,6 +4,7 @@
 //! copy, which shares its chunks.
 
 use gabion_client::{AttributeChange, ChangeOptions, Error, Ino, Metadata, Precondition};
+use gabion_protocol::permissions::{ACCESS_ACL, WINDOWS_ACL};
 use s3s::{S3Result, s3_error};
 
 use crate::access::acl::{self, Acl, Place};
@@ -25,7 +26,7 @@ async fn place(object: &Object) -> S3Result<Place> {
 pub(crate) async fn initial_acl(object: &Object, acl: Acl) -> S3Result<Vec<AttributeChange>> {
     match acl {
         Acl::Private => Ok(Vec::new()),
-        Acl::PublicRead => Ok(place(object).await?.publish()),
+        Acl::PublicRead => Ok(place(object).await?.publish(0)),
     }
 }
 
@@ -38,24 +39,24 @@ pub(crate) async fn set_acl(object: &Object, acl: Acl) -> S3Result<Metadata> {
         ));
     }
     let place = place(object).await?;
-    let changes = match acl {
+    let changes = |generation| match acl {
         Acl::Private => acl::withdrawal(),
-        Acl::PublicRead => place.publish(),
+        Acl::PublicRead => place.publish(generation),
     };
     update(object, changes).await
 }
 
-/// Applies `changes` to `object`, and to no other name of its file. Fails if there is no such object.
-pub(crate) async fn update(object: &Object, changes: Vec<AttributeChange>) -> S3Result<Metadata> {
+/// Applies the `changes` for its generation to `object`, and to no other name of its file. Fails if there is no such object.
+pub(crate) async fn update(object: &Object, changes: impl Fn(u32) -> Vec<AttributeChange>) -> S3Result<Metadata> {
     for _ in 0..ATTEMPTS_MAX {
         let found = object.require_inspected().await?;
         let changed = if has_other_names(&found) {
             let place = place(object).await?;
-            Box::pin(separate(object, &found, &place, &changes)).await
+            Box::pin(separate(object, &found, &place, &changes(0))).await
         } else {
-            // The changes depend on nothing that was read. A link that is created meanwhile counts as created after them.
+            // A link or a write that is made meanwhile counts as made after the changes.
             let same = Some(Precondition::Inode(found.entry.ino));
-            let change = object.bucket.change(same, changes.clone());
+            let change = object.bucket.change(same, changes(found.generation));
             match object.version {
                 Some(id) => object.bucket.names().update_version(&object.path, id, change).await,
                 None => object.bucket.names().update(&object.path, change).await,
@@ -81,7 +82,7 @@ async fn separate(
 ) -> Result<Metadata, Error> {
     let mut all = inherited(found);
     if place.acl_of(found, &object.bucket.stamps) == Acl::PublicRead {
-        all.extend(place.publish());
+        all.extend(place.publish(0));
     }
     all.extend_from_slice(changes);
     replace_by_copy(object, found, all, found.entry.modified_ms).await
@@ -111,9 +112,7 @@ pub(crate) async fn replace_by_copy(
     let Object { bucket, path, .. } = object;
     let (names, staged) = (bucket.names(), bucket.new_staging_path().await?);
     let stamps = records::stamps_among(&changes);
-    changes.extend(attributes::copied(found, |name| {
-        name == gabion_protocol::permissions::ACCESS_ACL
-    }));
+    changes.extend(attributes::copied(found, |name| [ACCESS_ACL, WINDOWS_ACL].contains(&name)));
     changes.push(AttributeChange::Owner {
         owner: Some(found.attributes.owner.clone()),
         group: Some(found.attributes.group.clone()),
