@@ -35,12 +35,16 @@ pub(super) async fn import(import: Arc<Import>, key: String) -> Result<(), Failu
 }
 
 /// Reports an omission if the listing, which had `page_count` pages, may have left keys out. Success would claim a complete copy.
-pub(super) fn report_doubt(import: &Import, page_count: usize) {
-    let doubt = if import.options.keys.is_some() {
-        return;
-    } else if import.source.hides_keys() {
+/// `unnamed` is a listed key that the user has not named.
+pub(super) fn report_doubt(import: &Import, page_count: usize, unnamed: Option<&str>) {
+    let (source, has_names) = (&import.source, import.options.keys.is_some());
+    let doubt = if source.hides_keys() && !has_names {
         "MinIO does not list a key such as a/b while the key a exists, so the copy may lack such keys; --keys finds them"
-    } else if import.source.skips_keys() && page_count > 1 {
+    } else if let Some(key) = unnamed.filter(|_| source.hides_keys()) {
+        &format!(
+            "the file of --keys lacks {key:?}, so it may also lack keys that MinIO hides; list the keys again, on one drive of each erasure set"
+        )
+    } else if source.skips_keys() && page_count > 1 && !has_names {
         "this store can skip keys when it lists versions; all current objects are found, but the history of a deleted one only with --keys"
     } else {
         return;

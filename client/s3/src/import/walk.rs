@@ -47,7 +47,7 @@ pub(super) async fn all_keys(import: &Arc<Import>) -> Outcome {
         unseen: unlisted::named_keys(import)?,
     };
     let (mut highest, mut above) = (String::new(), Vec::<(String, bool)>::new());
-    let (mut difference, mut page_count) = (Difference::new(), 0);
+    let (mut difference, mut page_count, mut unnamed) = (Difference::new(), 0, None);
     while let Some(page) = pages.recv().await {
         page_count += 1;
         for (key, history) in page {
@@ -58,7 +58,9 @@ pub(super) async fn all_keys(import: &Arc<Import>) -> Outcome {
                 difference.toggle(&key);
             }
             import.report.count(|totals| totals.keys += 1);
-            jobs.unseen.remove(&key);
+            if !jobs.unseen.remove(&key) && unnamed.is_none() {
+                unnamed = Some(key.clone());
+            }
             let mut copies = None;
             if key > highest {
                 copies = Some(Vec::new());
@@ -122,7 +124,7 @@ pub(super) async fn all_keys(import: &Arc<Import>) -> Outcome {
         jobs.start(1, key::import_again(Arc::clone(import), key)).await?;
     }
     jobs.wait_until(|jobs| jobs.running.is_empty()).await?;
-    unlisted::report_doubt(import, page_count);
+    unlisted::report_doubt(import, page_count, unnamed.as_deref());
     Ok(())
 }
 

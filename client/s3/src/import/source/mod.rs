@@ -41,6 +41,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(60);
 const ATTEMPTS_MAX: u32 = 5;
 /// The longest answer. A page of a listing with the longest keys has less.
 const BODY_BYTES_MAX: usize = 16 << 20;
+/// A key that no bucket is expected to have.
+const MISSING_KEY: &str = "gabion-import-probe";
 
 /// A bucket in another store.
 pub(super) struct Source {
@@ -193,6 +195,13 @@ impl Source {
         };
         source.is_empty = page.all("Contents").next().is_none() && page.value("IsTruncated")? != Some(true);
         source.product = Product::of(header(&answer.headers, SERVER.as_str()).unwrap_or_default());
+        // A proxy such as nginx replaces that header, but passes on those with which MinIO explains a failed HEAD.
+        if source.product == Product::Other {
+            let missing = source.head(MISSING_KEY, None).await?;
+            if missing.headers.keys().any(|name| name.as_str().starts_with("x-minio-")) {
+                source.product = Product::Minio;
+            }
+        }
         // MinIO answers every request for an ACL with the same document.
         source.has_acls = AtomicBool::new(source.product != Product::Minio);
         source.patience = PATIENCE;
