@@ -38,9 +38,9 @@ def start_import(bucket, *options, port=PORT):
     return subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
 
-def run(bucket, *options, code=0, port=PORT, keys=("--keys", os.devnull)):
-    """Returns the totals of an import, and its findings by subject. By default, it is told that the source hides no keys."""
-    options += keys
+def run(bucket, *options, code=0, port=PORT, keys=None):
+    """Returns the totals of an import, and its findings by subject. By default, it gets the keys that the source has now."""
+    options += key_list(bucket) if keys is None else keys
     process = start_import(bucket, *options, port=port)
     output, errors = process.communicate()
     assert process.returncode == code, (options, process.returncode, output, errors)
@@ -139,7 +139,7 @@ def follow(source, bucket, **kind):
         change(source, bucket, 25, **kind)
         planned = run(bucket, "--delete", *options)[0]
         assert run(bucket, "--delete", "--apply", *options)[0] == planned
-        again = run(bucket, "--delete", "--apply", "--verify", keys=key_list(bucket))[0]
+        again = run(bucket, "--delete", "--apply", "--verify")[0]
         assert [again[field] for field in ("copied", "markers", "bytes", "updated", "deleted")] == [0] * 5, again
         assert_alike(source, bucket)
 
@@ -312,7 +312,7 @@ def caution():
         assert [read("hidden", key, VersionId=id) for key, id in ids.items()] == [b"kept"] * 2
         assert refusal(gateway.head_object, Bucket="hidden", Key="report/b") == 404
         assert read("hidden", "report") == b"new"
-    found = run("hidden", "--apply", keys=key_list("hidden"), code=8)[1]
+    found = run("hidden", "--apply", code=8)[1]
     assert sorted(found) == ["report/a", "report/b", "top/below", "top/far/below"], found
 
     # Objects become folders and the reverse. The last run also sets the quota.
@@ -355,6 +355,78 @@ def caution():
     gateway.put_bucket_tagging(Bucket="swap", Tagging={"TagSet": ours})
     source.delete_bucket_tagging(Bucket="swap")
     assert "stays" in run("swap", "--apply", "--delete", code=8)[1]["the bucket's tagging setting"]
+
+
+def changes_here():
+    source = stores.minio()
+
+    # What was renamed or copied in Gabion is not the import's, although it still has the import's attributes.
+    for bucket in "moved", "moved-versions":
+        source.create_bucket(Bucket=bucket)
+        if bucket == "moved-versions":
+            set_versioning(source, bucket, "Enabled")
+        for key in "a", "b", "c", "dir/d", "e":
+            source.put_object(Bucket=bucket, Key=key, Body=key.encode())
+        run(bucket, "--apply")
+        for command, old, new in ("mv", "a", "new"), ("mv --force", "b", "c"), ("mv", "dir", "other"), ("cp", "e", "f"):
+            paths = [f"/s3/{bucket}/{name}" for name in (old, new)]
+            subprocess.check_call([os.environ["GABION"], *command.split(), *paths])
+        assert run(bucket, "--apply", "--delete", code=8)[0]["deleted"] == 0
+        assert [read(bucket, key) for key in ("new", "c", "other/d", "f")] == [b"a", b"b", b"dir/d", b"e"]
+
+    def set_default(store, days):
+        rule = {"ObjectLockEnabled": "Enabled", "Rule": {"DefaultRetention": {"Mode": "GOVERNANCE", "Days": days}}}
+        store.put_object_lock_configuration(Bucket="default", ObjectLockConfiguration=rule)
+
+    source.create_bucket(Bucket="default", ObjectLockEnabledForBucket=True)
+    for store, days, code in (source, 1, 0), (source, 2, 0), (gateway, 30, 8):
+        set_default(store, days)
+        run("default", "--apply", code=code)
+        found = gateway.get_object_lock_configuration(Bucket="default")["ObjectLockConfiguration"]
+        assert found["Rule"]["DefaultRetention"]["Days"] == days
+
+    source.create_bucket(Bucket="status")
+    steps = [(source, "Enabled", 0), (source, "Suspended", 0), (gateway, "Enabled", 8)]
+    for store, status, code in [*steps, (source, "Enabled", 0), (gateway, "Suspended", 8)]:
+        set_versioning(store, "status", status)
+        for _ in range(2):
+            run("status", "--apply", code=code)
+            assert gateway.get_bucket_versioning(Bucket="status")["Status"] == status
+
+
+class Nginx(http.server.BaseHTTPRequestHandler):
+    """Passes requests on to the store, and puts its own name into the answers."""
+
+    def log_message(self, *_):
+        pass
+
+    def do_GET(self):
+        connection = http.client.HTTPConnection(HOST, int(PORT))
+        connection.request(self.command, self.path, headers=dict(self.headers))
+        response = connection.getresponse()
+        self.send_response(response.status)
+        for name, value in response.getheaders():
+            if name.lower() not in ("server", "date", "transfer-encoding"):
+                self.send_header(name, value)
+        self.end_headers()
+        self.wfile.write(response.read())
+
+    do_HEAD = do_GET
+
+
+def doubts():
+    source = stores.minio()
+    source.create_bucket(Bucket="hidden")
+    for key in "a/b", "a":
+        source.put_object(Bucket="hidden", Key=key, Body=b"data")
+    stores.set_minio_quota("hidden", 123456)
+    # A failed ssh leaves an empty list.
+    assert "lacks" in run("hidden", keys=("--keys", os.devnull), code=8)[1]["the listing"]
+
+    proxy = http.server.ThreadingHTTPServer((HOST, 0), Nginx)
+    threading.Thread(target=proxy.serve_forever, daemon=True).start()
+    found = run("hidden", port=proxy.server_address[1], keys=(), code=8)[1]
+    assert sorted(found) == ["the bucket's quota setting", "the listing"], found
 
 
 class Amazon(http.server.BaseHTTPRequestHandler):
@@ -519,7 +591,7 @@ def faults():
     changes["/flaky/parts"] = lambda: put_in_parts(source, "flaky", "parts", [5 << 20, 2])
     BadSource.hook = staticmethod(lambda path: changes.pop(path, lambda: None)())
     write_credentials(("expired", "expired"))
-    totals, found = run("flaky", "--apply", keys=key_list("flaky"), port=port)
+    totals, found = run("flaky", "--apply", port=port)
     assert (
         not changes and found == {} and totals["unchanged"] >= stored and totals["unchanged"] + totals["copied"] == 30
     )
@@ -527,4 +599,5 @@ def faults():
 
 
 write_credentials(KEY)
-{scenario.__name__: scenario for scenario in (minio, seaweedfs, findings, caution, archives, faults)}[sys.argv[1]]()
+SCENARIOS = minio, seaweedfs, findings, caution, changes_here, doubts, archives, faults
+{scenario.__name__: scenario for scenario in SCENARIOS}[sys.argv[1]]()

@@ -90,6 +90,16 @@ fn an_import_keeps_what_it_cannot_see_and_what_was_changed_here() {
 }
 
 #[test]
+fn renames_and_versioning_settings_in_gabion_survive_an_import() {
+    from_store("changes_here");
+}
+
+#[test]
+fn neither_a_proxy_nor_a_short_list_of_keys_makes_an_import_claim_success() {
+    from_store("doubts");
+}
+
+#[test]
 fn an_unreadable_version_never_leaves_an_older_one_current() {
     from_store("archives");
 }

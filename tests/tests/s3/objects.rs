@@ -350,10 +350,19 @@ fn an_append_ends_the_encoding_and_the_public_access_during_an_upgrade_too() {
     let cluster = Cluster::plan().masters(1).chunkservers(3).previous_level().start();
     let s3 = Gateway::start(&cluster, &["--allow-anonymous"]);
     s3.create_bucket("data");
-    let append = || cluster.operator().args(["append", "-", "/s3/data/k"]).run_with(b"more").ok();
+    let append = || {
+        cluster
+            .operator()
+            .args(["append", "-", "/s3/data/k"])
+            .run_with(b"more")
+            .ok()
+    };
     let publish = |target: &str| s3.request("PUT", target).header("x-amz-acl", "public-read");
     let anonymous = || s3.request("GET", "/data/k").anonymous();
-    publish("/data/k").header("content-encoding", "gzip").body("packed").ok();
+    publish("/data/k")
+        .header("content-encoding", "gzip")
+        .body("packed")
+        .ok();
     assert_eq!(anonymous().ok().header("content-encoding"), "gzip");
     for _ in 0..2 {
         append();
@@ -377,7 +386,9 @@ fn a_copy_onto_the_same_key_keeps_the_windows_acl() {
     operate("xattr set /s3/data/k security.NTACL restricted");
     // The gateway replaces a hard link with a file of its own.
     Attributes::new(&cluster).link("/s3/data/k", "/s3/data/link");
-    copy(&s3, "data/k", "/data/k").header("x-amz-metadata-directive", "REPLACE").ok();
+    copy(&s3, "data/k", "/data/k")
+        .header("x-amz-metadata-directive", "REPLACE")
+        .ok();
     assert_eq!(windows_acl().trim(), "restricted");
 
     set_versioning(&s3, "Enabled").ok();

@@ -12,6 +12,15 @@ use crate::objects::locks::{Lock, mode_name};
 /// The attribute of a version with its [`Baseline`]: the four values, separated by commas **[format]**. Without it, all are empty.
 pub(super) const ATTRIBUTE: &str = "s3.import-baseline";
 
+/// The attribute of an object without versions that has the [`place`] of its original **[format]**. A file keeps its attributes when
+/// somebody renames or copies it, but it is then no longer the import's.
+pub(super) const PLACE: &str = "s3.import-place";
+
+/// Returns the value of [`PLACE`] for `key` in the source's `bucket`.
+pub(super) fn place(bucket: &str, key: &str) -> String {
+    hash(format!("{bucket}/{key}").as_bytes())[..16].to_owned()
+}
+
 /// Returns the SHA-256 of `value` in hexadecimal, or nothing for an empty one **[format]**.
 pub(super) fn hash(value: &[u8]) -> String {
     match value {
@@ -105,5 +114,6 @@ mod tests {
             attributes::set("s3.import-baseline", format!("{tags},public,GOVERNANCE 12,held"))
         );
         assert_eq!(Baseline::new(b"", Acl::Private, Lock::default()), Baseline::default());
+        assert_eq!(place("a", "b"), "c14cddc033f64b9d");
     }
 }

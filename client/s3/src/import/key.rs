@@ -23,9 +23,10 @@ use crate::objects::{attributes, imported, versions};
 use crate::store::{self, Object};
 
 /// The attributes with which the stored versions are listed.
-pub(super) const STORED_ATTRIBUTES: [&str; 6] = [
+pub(super) const STORED_ATTRIBUTES: [&str; 7] = [
     imported::SOURCE,
     baseline::ATTRIBUTE,
+    baseline::PLACE,
     ETAG,
     TAGS,
     acl::ATTRIBUTE,
@@ -261,7 +262,13 @@ async fn synchronize(import: &Arc<Import>, object: &Object, listed: &[Listed], s
         true => folder_history(import, key, listed)?,
         false => listed.to_vec(),
     };
-    let mut copies = Vec::from_iter(stored.iter().map(as_listed));
+    let place = baseline::place(&options.source, key);
+    let has_stayed = |found: &Metadata| attributes::text(found, baseline::PLACE).is_none_or(|own| own == place);
+    let mut copies = Vec::from_iter(
+        stored
+            .iter()
+            .map(|found| as_listed(found).filter(|_| has_stayed(found))),
+    );
     if let (true, [Some(copy)], [original]) = (object.is_directory(), &mut copies[..], &history[..]) {
         // A directory stores no ETag.
         copy.content.clone_from(&original.content);

@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use gabion_client::terminal::Failure;
 use gabion_client::terminal::text::size;
 use gabion_client::versions::{VersionChange, Versioning};
-use gabion_client::{AttributeChange, AttributeFilter, ChangeOptions, Metadata, QuotaChange, QuotaLimits};
+use gabion_client::{AttributeChange, AttributeFilter, Metadata, QuotaChange, QuotaLimits};
 
 use super::baseline;
 use super::context::Import;
@@ -23,6 +23,7 @@ use crate::access::acl::{Acl, Ownership, PUBLIC_READ};
 use crate::access::keys::KeyStore;
 use crate::documents::xml_tree::Element;
 use crate::objects::attributes;
+use crate::objects::locks::mode_name;
 use crate::operations::{buckets, configuration, versioning};
 use crate::settings::{Kind, NewestKeys, Settings, Stored};
 use crate::store::{self, Store};
@@ -54,8 +55,16 @@ const OTHERS: [(&str, &[&str]); 12] = [
     ("uploads", &["<UploadId>"]),
 ];
 
+const CHANGED_HERE: &str = "it was changed in Gabion, and stays as it is there";
+
 /// The attribute of a bucket with the URL of its source **[format]**.
 const SOURCE: &str = "s3.import-source";
+
+/// The attribute with the status of the source's versioning at the end of the last run **[format]**. It is empty while the import has
+/// enabled versioning for its own work.
+const STATUS: &str = "s3.import-versioning";
+/// The attribute with the imported default retention, as [`describe_default`] returns it **[format]**.
+const DEFAULT_RETENTION: &str = "s3.import-object-lock";
 
 /// Returns the attribute with the hash of the imported setting `name` **[format]**.
 fn record_name(name: &str) -> String {
@@ -71,7 +80,7 @@ async fn read_records(import: &Import) -> Outcome<Option<Metadata>> {
     let names = KINDS
         .iter()
         .map(|(_, name)| record_name(name))
-        .chain([SOURCE.to_owned()]);
+        .chain([SOURCE, STATUS, DEFAULT_RETENTION].map(str::to_owned));
     let (bucket, options) = (&import.bucket, &import.options);
     let records = store::optional(
         bucket
@@ -102,7 +111,8 @@ async fn read_records(import: &Import) -> Outcome<Option<Metadata>> {
 /// What is left to do after the objects are copied.
 #[derive(Default)]
 pub(super) struct Pending {
-    suspends: bool,
+    /// The suspension of versioning, and the record of the source's status.
+    versioning: Vec<AttributeChange>,
     lifecycle: Option<String>,
     quota: Option<u64>,
 }
@@ -123,20 +133,25 @@ pub(super) async fn begin(import: &mut Import, store: &Store) -> Outcome<Pending
         .as_ref()
         .is_none_or(|records| records.attribute(SOURCE).is_none());
     import.journal = Box::pin(Journal::open(&store.root, &bucket, is_new, !import.options.apply)).await?;
-    let mut pending = Pending {
-        suspends: versioning.or(before).is_some_and(|versioning| versioning.is_suspended),
-        ..Pending::default()
+    let mut pending = Pending::default();
+    let mut changes = vec![attributes::set(SOURCE, import.source.url.as_str())];
+    let record = |name| {
+        records
+            .as_ref()
+            .and_then(|records| attributes::text(records, name))
+            .unwrap_or_default()
     };
+    changes.extend(follow_status(
+        import,
+        versioning,
+        (before, record(STATUS)),
+        &mut pending,
+    ));
+    changes.extend(follow_lock(import, versioning, (before, record(DEFAULT_RETENTION))));
     if import.options.apply {
         if stored.is_none() {
             buckets::create_directory(&bucket, Vec::new(), Vec::new()).await?;
         }
-        let mut changes: Vec<AttributeChange> = vec![attributes::set(SOURCE, import.source.url.as_str())];
-        if versioning.or(before).is_some() && before.is_none_or(|before| before.is_suspended) {
-            changes.push(VersionChange::Enable.into());
-        }
-        let lock = versioning.filter(|wanted| wanted.has_object_lock && before != Some(*wanted));
-        changes.extend(lock.map(|wanted| VersionChange::ObjectLock(wanted.default_retention).into()));
         bucket
             .names()
             .update(&bucket.path, store::change(None, changes))
@@ -190,6 +205,74 @@ pub(super) async fn begin(import: &mut Import, store: &Store) -> Outcome<Pending
         report(import, name, found)?;
     }
     Ok(pending)
+}
+
+fn status(versioning: Versioning) -> &'static str {
+    if versioning.is_suspended {
+        "Suspended"
+    } else {
+        "Enabled"
+    }
+}
+
+/// Returns the changes that enable versioning for the copy. Afterwards, the bucket gets the status of the `source`, unless `own`
+/// differs from the `recorded` one.
+fn follow_status(
+    import: &Import,
+    source: Option<Versioning>,
+    (own, recorded): (Option<Versioning>, &str),
+    pending: &mut Pending,
+) -> Vec<AttributeChange> {
+    // Versioning cannot be suspended with Object Lock.
+    let kept = own.filter(|own| own.has_object_lock || !recorded.is_empty() && recorded != status(*own));
+    let kept = kept.filter(|own| !own.is_suspended || source.is_none_or(|source| !source.has_object_lock));
+    let Some(wanted) = kept.or(source).or(own) else {
+        return Vec::new();
+    };
+    if source.is_some_and(|source| source.is_suspended != wanted.is_suspended) {
+        import.report.omit(&subject("versioning"), CHANGED_HERE);
+    }
+    pending.versioning.extend(
+        wanted
+            .is_suspended
+            .then(|| AttributeChange::from(VersionChange::Suspend)),
+    );
+    pending
+        .versioning
+        .extend(source.map(|source| attributes::set(STATUS, status(source))));
+    match own.is_none_or(|own| own.is_suspended) {
+        true => vec![VersionChange::Enable.into(), attributes::set(STATUS, "")],
+        false => Vec::new(),
+    }
+}
+
+/// Returns the mode and the milliseconds of the default retention, or nothing if there is none.
+fn describe_default(versioning: Option<Versioning>) -> String {
+    let default = versioning.and_then(|versioning| versioning.default_retention);
+    default.map_or_else(String::new, |default| {
+        format!("{} {}", mode_name(default.mode), default.period.ms())
+    })
+}
+
+/// Returns the changes that give the bucket the Object Lock of the `source`, unless `own` differs from the `recorded` one.
+fn follow_lock(
+    import: &Import,
+    source: Option<Versioning>,
+    (own, recorded): (Option<Versioning>, &str),
+) -> Vec<AttributeChange> {
+    let Some(wanted) = source.filter(|source| source.has_object_lock) else {
+        return Vec::new();
+    };
+    let (theirs, ours) = (describe_default(source), describe_default(own));
+    if ours != theirs && ours != recorded {
+        import.report.omit(&subject("object-lock"), CHANGED_HERE);
+        return Vec::new();
+    }
+    let mut changes = vec![attributes::set(DEFAULT_RETENTION, theirs)];
+    if own != source {
+        changes.push(VersionChange::ObjectLock(wanted.default_retention).into());
+    }
+    changes
 }
 
 /// Reads the source's quota, which the final run gives to a bucket that has none.
@@ -318,9 +401,7 @@ async fn copy(
         return Ok(());
     };
     if !is_imported && old != Some(&document) {
-        return Err(Trouble::Refused(
-            "it was changed in Gabion, and stays as it is there".to_owned(),
-        ));
+        return Err(Trouble::Refused(CHANGED_HERE.to_owned()));
     }
     if settings.is_public() {
         let what = "it allows access without a key";
@@ -385,11 +466,11 @@ pub(super) async fn finish(import: &Import, pending: Pending) -> Outcome {
     if !import.options.apply {
         return Ok(());
     }
-    if pending.suspends {
+    if !pending.versioning.is_empty() {
         import
             .bucket
             .names()
-            .update(&import.bucket.path, ChangeOptions::from(VersionChange::Suspend))
+            .update(&import.bucket.path, store::change(None, pending.versioning))
             .await?;
     }
     if let Some(document) = &pending.lifecycle {

@@ -15,7 +15,7 @@ use gabion_protocol::process::wall_ms;
 use hyper::HeaderMap;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::baseline::{Baseline, Field};
+use super::baseline::{self, Baseline, Field};
 use super::context::Import;
 use super::digests::{Digester, Expected, Verdict};
 use super::plan::{Listed, NULL, can_keep};
@@ -57,6 +57,12 @@ fn original(object: &Object, listed: &Listed) -> Option<Original> {
         etag,
         length,
     })
+}
+
+/// Returns the attribute that ties a copy to its key. A version needs none, because it gets another time under another name.
+fn place(import: &Import, object: &Object) -> Option<AttributeChange> {
+    let place = || attributes::set(baseline::PLACE, baseline::place(&import.options.source, &object.key));
+    (!object.has_versions()).then(place)
 }
 
 /// Reads what can change about `original`, which has these `headers`. Only the current version can be public.
@@ -193,6 +199,7 @@ pub(super) async fn copy(
     let (options, created_ms) = (&import.options, listed.created_ms);
     let mut change = store::change(Some(precondition), vec![imported::attribute(created_ms, &listed.id)]);
     change.attributes.modified_ms = Some(created_ms);
+    change.attributes.changes.extend(place(import, object));
     if object.has_versions() {
         change.attributes.changes.push(AttributeChange::Imported {
             created_ms,
@@ -451,6 +458,7 @@ pub(super) async fn refresh(import: &Import, object: &Object, listed: &Listed, c
     let (mut changes, baseline) = follow(import, object, &listed.id, &wanted, copy);
     let (names, is_changed) = (object.bucket.names(), !changes.is_empty());
     changes.extend(baseline.map(|baseline| baseline.attribute()));
+    changes.extend(place(import, object).filter(|_| copy.attribute(baseline::PLACE).is_none()));
     if !changes.is_empty() && import.options.apply {
         let change = store::change(Some(Precondition::Inode(copy.entry.ino)), changes);
         match object.is_directory() {

@@ -88,7 +88,8 @@ async fn acl_of(object: &Object, found: &Metadata, bucket: Option<Ino>) -> S3Res
     let (Some(bucket), Acl::PublicRead) = (bucket, Acl::claimed_by(found)) else {
         return Ok(Some(Acl::Private));
     };
-    let current = store::optional(object.bucket.names().stat(&object.path, Place::filter()).await).map_err(from_cluster)?;
+    let current =
+        store::optional(object.bucket.names().stat(&object.path, Place::filter()).await).map_err(from_cluster)?;
     let same = current.filter(|current| current.version() == found.version());
     Ok(same.map(|same| Place::new(bucket, &object.key).acl_of(&same, &object.bucket.stamps)))
 }

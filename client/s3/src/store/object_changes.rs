@@ -112,7 +112,9 @@ pub(crate) async fn replace_by_copy(
     let Object { bucket, path, .. } = object;
     let (names, staged) = (bucket.names(), bucket.new_staging_path().await?);
     let stamps = records::stamps_among(&changes);
-    changes.extend(attributes::copied(found, |name| [ACCESS_ACL, WINDOWS_ACL].contains(&name)));
+    changes.extend(attributes::copied(found, |name| {
+        [ACCESS_ACL, WINDOWS_ACL].contains(&name)
+    }));
     changes.push(AttributeChange::Owner {
         owner: Some(found.attributes.owner.clone()),
         group: Some(found.attributes.group.clone()),
