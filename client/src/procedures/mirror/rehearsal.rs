@@ -1,6 +1,7 @@
 //! Rehearsals: people try a writable copy of the target, while the mirror keeps running. The copy shares the target's chunks.
 
 use gabion_protocol::messages::master::mirrors::{MirrorAction, MirrorRole, TakeoverAction};
+use gabion_protocol::permissions::{Permissions, WINDOWS_ACL};
 
 use super::end::End;
 use crate::connections::masters::verbatim;
@@ -75,10 +76,16 @@ pub async fn begin_rehearsal(target: &mut End) -> Result<FsPath, Error> {
             copy_base(target, &copy).await?;
         } else {
             // A private parent must keep the copy private too.
-            let (mode, owners) = (client.stat(&original).await?.mode, client.attributes(&original).await?);
-            let (owner, group) = (Some(owners.owner), Some(owners.group));
-            let owners = with_changes(vec![AttributeChange::Owner { owner, group }]);
-            verbatim(names.create_dir(&copy, DirOptions::default().mode(mode), owners)).await?;
+            let mode = client.stat(&original).await?.mode;
+            let own = Permissions::with_attributes(mode, &client.attributes(&original).await?);
+            let acls = own.attributes().into_iter().chain([(WINDOWS_ACL, own.windows_acl)]);
+            let mut changes = Vec::from_iter(acls.filter_map(|(name, value)| {
+                let name = name.to_owned();
+                value.map(|value| AttributeChange::Set { name, value })
+            }));
+            let (owner, group) = (Some(own.owner), Some(own.group));
+            changes.push(AttributeChange::Owner { owner, group });
+            verbatim(names.create_dir(&copy, DirOptions::default().mode(mode), with_changes(changes))).await?;
         }
     }
     if !target.condition().await?.is_rehearsing {
