@@ -34,7 +34,10 @@ fn the_service_reports_a_revoked_key_takes_a_new_one_and_notices_two_writable_si
 fn the_parents_of_a_rehearsal_keep_their_acls() {
     let (source, target) = (Site::new(small().start()), Site::new(small().start()));
     target.operate("xattr set /projects security.NTACL restricted");
-    target.mirror(&source, "create projects /projects /projects/east").run().ok();
+    target
+        .mirror(&source, "create projects /projects /projects/east")
+        .run()
+        .ok();
     target.update(&source);
     target.operate("mirror rehearse projects");
     let kept = target.operate("xattr get /rehearsal-projects/projects security.NTACL");

@@ -385,6 +385,19 @@ def changes_here():
         found = gateway.get_object_lock_configuration(Bucket="default")["ObjectLockConfiguration"]
         assert found["Rule"]["DefaultRetention"]["Days"] == days
 
+    # A lock from Gabion outlasts the original, and does not keep newer versions out.
+    source.create_bucket(Bucket="kept", ObjectLockEnabledForBucket=True)
+    names = [{"Bucket": "kept", "Key": key} for key in ("retained", "held")]
+    olds = [name | {"VersionId": source.put_object(**name, Body=b"old")["VersionId"]} for name in names]
+    run("kept", "--apply")
+    gateway.put_object_retention(**olds[0], Retention={"Mode": "GOVERNANCE", "RetainUntilDate": IN_A_DAY})
+    gateway.put_object_legal_hold(**olds[1], LegalHold={"Status": "ON"})
+    for name, old in zip(names, olds, strict=True):
+        source.delete_object(**old)
+        source.put_object(**name, Body=b"new")
+    run("kept", "--apply", "--delete", code=8)
+    assert [gateway.get_object(**name)["Body"].read() for name in olds + names] == [b"old", b"old", b"new", b"new"]
+
     source.create_bucket(Bucket="status")
     steps = [(source, "Enabled", 0), (source, "Suspended", 0), (gateway, "Enabled", 8)]
     for store, status, code in [*steps, (source, "Enabled", 0), (gateway, "Suspended", 8)]:
@@ -496,6 +509,11 @@ def archives():
     check("abcd", archived="bd", stored="ac", current=None)
     # `b` could be put in its place only by deleting `c`, which would not come back.
     check("abcd", archived="c", stored="acd", current="d")
+    # Its tags from Gabion would not come back either.
+    tagged = {"Bucket": "tiers", "Key": "k", "VersionId": "c" * 32}
+    gateway.put_object_tagging(**tagged, Tagging={"TagSet": [{"Key": "from", "Value": "gabion"}]})
+    check("abcd", archived="", stored="acd", current="d")
+    gateway.delete_object_tagging(**tagged)
     check("abcd", archived="", stored="abcd", current="d")
 
     # If the process of a profile fails, the import does not use the machine's role instead.

@@ -12,7 +12,7 @@ use gabion_client::{AttributeChange, AttributeFilter, FsPath, Metadata, Precondi
 use gabion_protocol::messages::master::VERSION_SEPARATOR;
 use gabion_protocol::process::wall_ms;
 
-use super::baseline;
+use super::baseline::{self, Baseline, Field};
 use super::context::Import;
 use super::plan::{self, Listed, NULL, is_copy};
 use super::report::Finding;
@@ -196,6 +196,16 @@ fn drop_deleted(import: &Import, object: &Object, history: &mut Vec<Listed>, cop
     });
 }
 
+/// Whether `copy` has a lock that the import must respect. It bypasses only a governance retention that it has copied itself.
+fn is_locked(copy: &Metadata) -> bool {
+    let is_imported = Baseline::present(copy).agrees(&Baseline::recorded(copy), Field::Retention);
+    let binds = |retention: Retention| {
+        retention.until_ms > wall_ms() && (retention.mode == RetentionMode::Compliance || !is_imported)
+    };
+    let version = versions::info(copy);
+    version.has_legal_hold || version.retention.is_some_and(binds)
+}
+
 /// Leaves those versions out of `history` that belong before a stored one, and cannot be put there. That takes deleting the newer
 /// copies and importing them again, which must not start unless it can end.
 async fn drop_uninsertable(
@@ -222,14 +232,12 @@ async fn drop_uninsertable(
         if copy.is_some() && gaps.is_empty() {
             continue;
         }
-        let is_locked = copy.map(versions::info).is_some_and(|version| {
-            let binds =
-                |retention: Retention| retention.mode == RetentionMode::Compliance && retention.until_ms > wall_ms();
-            version.has_legal_hold || version.retention.is_some_and(binds)
-        });
-        let readable = match is_locked {
-            true => Err(Trouble::Refused("it is locked".to_owned())),
-            false => Box::pin(version::require_readable(import, object, listed)).await,
+        let readable = match copy {
+            Some(copy) if is_locked(copy) => Err(Trouble::Refused("it is locked".to_owned())),
+            Some(copy) if Baseline::present(copy) != Baseline::recorded(copy) => {
+                Err(Trouble::Refused("it was changed in Gabion".to_owned()))
+            }
+            Some(_) | None => Box::pin(version::require_readable(import, object, listed)).await,
         };
         match (readable, copy) {
             (Ok(()), None) => gaps.push(listed),
@@ -290,6 +298,13 @@ async fn synchronize(import: &Arc<Import>, object: &Object, listed: &[Listed], s
             placeholders.push(at);
         } else if !listed_ids.contains(copy.id.as_str()) && import.source.has_version(key, Some(&copy.id)).await? {
             is_hidden = true;
+        } else if options.delete && is_locked(&stored[at]) {
+            omit(
+                import,
+                object,
+                copy,
+                "the source has deleted it, but it is locked in Gabion",
+            );
         } else {
             gone.push(at);
         }
