@@ -61,8 +61,9 @@ mod tests {
             }),
             lived_ms: Some(8),
             directory_modified: None,
+            is_mirrored: true,
         };
-        assert_eq!(encode(&origin), [2, 2, 3, 0, 1, 1, b'u', 1, 4, 5, 1, 6, 7, 1, 8, 0]);
+        assert_eq!(encode(&origin), [2, 2, 3, 0, 1, 1, b'u', 1, 4, 5, 1, 6, 7, 1, 8, 0, 1]);
         let loss = TrashLoss {
             directory: FsPath::root(),
             entries: 1,

@@ -1,9 +1,11 @@
 //! Checks paths against the rights of a confined key, and shows the ancestors of its grants as bare directories.
 
 use gabion_protocol::access::{Reach, Right, Rights};
+use gabion_protocol::keys::split_guest;
 use gabion_protocol::messages::master::Entry;
 use gabion_protocol::path::FsPath;
 
+use crate::store::key::TrashRecord;
 use crate::store::reply::Refusal;
 use crate::store::rows::Rows;
 
@@ -53,6 +55,18 @@ impl Need {
 /// Returns whether the reader of `rows` has what `need` says on `path`, which must not contain symlinks.
 pub(crate) fn allows(rows: &dyn Rows, need: Need, path: &FsPath) -> bool {
     rows.rights().is_none_or(|rights| need.is_met(rights, path))
+}
+
+/// Returns whether the reader of `rows` is a guest, and a mirror has made `removal`. The other site may have moved that entry away or
+/// deleted it permanently before it granted the path, so the guest's grants say nothing about it.
+pub(crate) fn hides(rows: &dyn Rows, removal: &TrashRecord) -> bool {
+    removal.origin.as_ref().is_some_and(|origin| origin.is_mirrored)
+        && rows.rights().is_some_and(|rights| split_guest(&rights.key).is_some())
+}
+
+/// Returns whether the reader of `rows` may read the entry of the trash that `removal` describes.
+pub(crate) fn shows(rows: &dyn Rows, removal: &TrashRecord) -> bool {
+    allows(rows, Need::READ, &removal.path) && !hides(rows, removal)
 }
 
 /// Returns where `path`, which must not contain symlinks, lies for the reader of `rows`.

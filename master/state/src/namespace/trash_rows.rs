@@ -59,6 +59,7 @@ pub(crate) fn insert(
         original,
         lived_ms: since.map(|since| tx.now().0.saturating_sub(since.0)),
         directory_modified,
+        is_mirrored: tx.command.is_mirror_round(),
     });
     let kept = TrashRecord {
         path: path.clone(),

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use gabion_protocol::ids::{Ino, StateTime};
 use gabion_protocol::path::FsPath;
 
-use crate::access::paths::{self, Need};
+use crate::access::paths;
 use crate::store::key::{self, Key as _, ReclaimKey, Revision, TrashKey, TrashPathKey, TrashRecord};
 use crate::store::rows::{Rows, RowsError};
 
@@ -27,7 +27,7 @@ pub(super) fn page(rows: &dyn Rows, mut from: Vec<u8>, limit: usize) -> Result<(
         let (more, mut readable) = (key::cut(&mut found, limit), Vec::new());
         for (row, _) in &found {
             let removal = key::require(rows, &TrashKey(row.ino))?;
-            if paths::allows(rows, Need::READ, &removal.path) {
+            if paths::shows(rows, &removal) {
                 readable.push((row.ino, removal));
             } else if std::mem::take(&mut may_sort)
                 && let Some(mut own) = by_path(rows, &from)?
@@ -74,7 +74,7 @@ pub(super) fn below(
             from = key::after(last);
             for (_, key::TrashPath { ino }) in found {
                 let removal = key::require(rows, &TrashKey(ino))?;
-                if removal.deadline > now && paths::allows(rows, Need::READ, &removal.path) {
+                if removal.deadline > now && paths::shows(rows, &removal) {
                     removals.push((ino, removal));
                 }
             }
@@ -106,7 +106,9 @@ fn by_path(rows: &dyn Rows, from: &[u8]) -> Result<Option<Removals>, RowsError> 
     for (_, key::TrashPath { ino }) in found {
         let removal = key::require(rows, &TrashKey(ino))?;
         let deadline = removal.deadline;
-        sorted.insert(ReclaimKey { deadline, ino }.encode(), (ino, removal));
+        if paths::shows(rows, &removal) {
+            sorted.insert(ReclaimKey { deadline, ino }.encode(), (ino, removal));
+        }
     }
     Ok(Some(sorted.split_off(from).into_values().collect()))
 }

@@ -144,6 +144,8 @@ pub struct TrashOrigin {
     pub lived_ms: Option<u64>,
     /// The modification time that the directory had before.
     pub directory_modified: Option<super::time::FileTime>,
+    /// Whether the round of a mirror made the change.
+    pub is_mirrored: bool,
 }
 
 impl TrashOrigin {

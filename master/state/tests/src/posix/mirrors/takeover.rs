@@ -4,7 +4,9 @@ use gabion_protocol::access::hidden::HIDDEN_PREFIX;
 use gabion_protocol::access::s3::KEYS_DIRECTORY;
 use gabion_protocol::access::{Right, S3_SECRET_ATTRIBUTE};
 use gabion_protocol::keys::{Identity, Secret};
-use gabion_protocol::messages::master::{KeyChange, Period, QuotaChange, QuotaLimits, ScheduleRule, SnapshotChange};
+use gabion_protocol::messages::master::{
+    KeyChange, Period, QuotaChange, QuotaLimits, ScheduleRule, SnapshotChange, TrashRef,
+};
 use gabion_state::access::keys::{self, Standing};
 use gabion_state::key::{QuotaKey, ScheduleKey, TakenKey, TakeoverKey};
 use gabion_state::mirrors::condition;
@@ -538,6 +540,36 @@ fn a_new_grant_does_not_open_the_older_copy_of_a_rehearsal() {
     away.act(takeover(TakeoverAction::Rehearse(None))).unwrap();
     away.act(MirrorAction::Promote).unwrap();
     assert_eq!(away.right(&guest("ann"), "/m/a"), Some(Right::Write));
+}
+
+#[test]
+fn a_guest_finds_nothing_in_the_trash_that_a_round_has_put_there() {
+    let (mut home, mut away) = sites();
+    for at in ["/m/a/former", "/m/a/own"] {
+        home.edit_at(at, create_file()).unwrap();
+    }
+    away.follow_with_items(&mut home, 100);
+    let former = away.inode_at("/m/a/former");
+    home.run(rename("/m/a/former", "/out/former", false)).unwrap();
+    home.machine.change_keys(grant("ann", "/m/a", Right::Write));
+    away.follow_with_items(&mut home, 100);
+    away.act(MirrorAction::Promote).unwrap();
+    away.run(discard("/m/a/own")).unwrap();
+    away.machine.change_keys(grant("bob", "/m/a", Right::Write));
+    for (name, is_shown) in [(guest("ann").id, false), ("bob".to_owned(), true)] {
+        away.machine.read_as(&name, |rows| {
+            for page in [
+                read::trash(rows, None, 9),
+                read::trash_below(rows, &path("/m/a"), None, 9),
+            ] {
+                assert_eq!(page.unwrap().entries.len(), 1 + usize::from(is_shown), "{name}");
+            }
+            for what in [TrashRef::Ino(former), TrashRef::Path(path("/m/a/former"))] {
+                assert_eq!(read::trashed(rows, &what).is_ok(), is_shown, "{name}");
+            }
+            assert_eq!(read::inode(rows, former).is_ok(), is_shown, "{name}");
+        });
+    }
 }
 
 #[test]
