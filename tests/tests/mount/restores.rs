@@ -143,6 +143,13 @@ fn entries_without_versions_come_back_under_their_old_paths() {
         mkdir new; mv 9 new; was=$(state /v/lost)
         gabion versions restore /v/lost --at $at --delete 2>&1 | grep 'is not known'; [ "$(state /v/lost)" = "$was" ]"#,
     );
+    // So does a file whose version may have expired.
+    run(
+        r#"mkdir v/expired; echo old > v/expired/f; at=$(now); echo new | gabion upload -f - /v/expired/f
+        gabion versions expire /v --after 1s
+        until [ $(gabion versions list /v/expired | wc -l) = 2 ]; do sleep 0.1; done
+        gabion versions restore /v/expired --at $at --delete 2>&1 | grep 'may have expired'; [ $(cat v/expired/f) = new ]"#,
+    );
 }
 
 #[test]
@@ -160,6 +167,7 @@ fn a_private_directory_closes_a_file_only_if_that_has_moved_there() {
         "rm f private/sub/f; quiet trash restore -r /$top; is_back",
         "rm f private/sub/f; quiet snapshot restore /$top@s; is_back",
         "mv f private/sub/g; snapshot; is_closed f",
+        "mv f private/sub/g; gabion snapshot restore /$top@s; is_closed f",
         "mkdir -m 700 other; rm f; mv private/sub/f other; trash; is_closed f",
         "mkdir -m 700 other; rm f; ln private/sub/f other; rm private/sub/f; snapshot; is_closed f",
         "mv private/sub/f g; rm f; mv g private/sub/f; trash; is_closed f",

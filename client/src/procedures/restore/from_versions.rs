@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_protocol::access::hidden::MARKER_OPERATION;
 use gabion_protocol::messages::master::HistoryPart;
+use gabion_protocol::process::wall_ms;
 
 use super::Removals;
 use super::comparison::{Comparison, Old, Origin, Replaces, above, filter, known};
@@ -204,13 +205,27 @@ impl Comparison<'_> {
             Replaces::Files
         };
 
+        let expiry_ms = self
+            .stat(&root)
+            .await?
+            .and_then(|found| found.settings?.version_expiry_ms);
+        let expired_ms = expiry_ms.map_or(i64::MIN, |ms| wall_ms().saturating_sub_unsigned(ms));
+        if at_ms < expired_ms {
+            self.warn(
+                "versions of that time may have expired, so a file that may have lost its version stays as it is",
+            );
+        }
+
         let (mut state, mut directories) = (BTreeMap::new(), BTreeSet::new());
         let (mut displaced, mut altered) = (Vec::new(), None);
         let choose = |path: FsPath, versions: &[Metadata]| {
             let (then, has_later_null) = pick(versions, at_ms, is_suspended);
             let now = versions.first().filter(|newest| !is_marker(newest));
             displaced.extend(has_later_null.then(|| (path.clone(), then.map(|then| then.entry.modified_ms))));
-            directories.extend(then.into_iter().flat_map(|_| above(&path)));
+            let is_doubtful =
+                |oldest: &Metadata| existed_since_ms(oldest) > at_ms && existed_since_ms(oldest) <= expired_ms;
+            let stays = now.is_some() && versions.last().is_some_and(is_doubtful);
+            directories.extend(above(&path).filter(|_| then.is_some() || stays));
             match then {
                 Some(then) if !is_old(then) && existed_since_ms(then) <= at_ms && then.changed_ms > at_ms => {
                     altered = Some(path.clone())
@@ -226,7 +241,7 @@ impl Comparison<'_> {
                 Some(then) if is_old(then) || !is_in_place => {
                     drop(state.insert(path.clone(), Some(stored(&root, &path, then, versions)?)))
                 }
-                None if now.is_some() && self.options.delete => drop(state.insert(path, None)),
+                None if now.is_some() && !stays && self.options.delete => drop(state.insert(path, None)),
                 Some(_) | None => {}
             }
             Ok(())

@@ -114,6 +114,8 @@ struct Planner<'a> {
     directories: BTreeMap<FsPath, Directory>,
     /// For each inode with several names, the path whose entry the other names are linked to.
     leaders: BTreeMap<Ino, &'a FsPath>,
+    /// The same for the names that must become private. A link to an open name would publish the file.
+    closed_leaders: BTreeMap<Ino, &'a FsPath>,
     /// For each content of which the trash has copies, the path of the inode that they become names of.
     copies: BTreeMap<(Ino, u32), &'a FsPath>,
     narrowing: Narrowing<'a>,
@@ -139,6 +141,7 @@ pub(super) fn decide(of: &Comparison<'_>) -> Result<Restore, Error> {
         restore,
         directories,
         leaders: BTreeMap::new(),
+        closed_leaders: BTreeMap::new(),
         copies: BTreeMap::new(),
         narrowing: Narrowing::new(of),
     };
@@ -243,6 +246,12 @@ impl<'a> Planner<'a> {
             .as_deref()
             .filter(is_live)
             .map(|last| Link::Live(last.entry.ino));
+        let leader = match is_linked && is_exposed && wanted.entry.mode != old.found.entry.mode {
+            true => {
+                Some(*self.closed_leaders.entry(old.found.entry.ino).or_insert(path)).filter(|first| *first != path)
+            }
+            false => leader,
+        };
         let link = leader.cloned().map(Link::Restored).or(live);
         // Before the upgrade is finished, the masters do not keep what is replaced.
         let replaces = |present: &&Metadata| {
