@@ -220,6 +220,34 @@ fn each_kind_of_loss_frees_the_volume_even_if_the_controller_crashes() {
 }
 
 #[test]
+fn an_existing_directory_leaves_a_node_only_if_that_is_out_of_service() {
+    if !is_possible(&[]) {
+        return;
+    }
+    let (cluster, api) = (plan().chunkservers(0).start(), Api::start());
+    let controller = Driver::watchful_controller(&cluster, &api);
+    let [one, two] = ["one", "two"].map(|name| named_node(&cluster, name));
+    let [first, second] = [(); 2].map(|()| Mount::prepare(&cluster));
+    let mut volume = Volume::create(&controller, &api, "a", &[READ_WRITE_ONCE]);
+    volume.id = "existing".to_owned();
+    volume.context.retain(|name, _| name == "path");
+    let secret = json!({ "key": volume.key });
+    api.state.lock().secrets.insert(volume.id.clone(), secret);
+    api.add_volume(&volume.id, "/kubernetes/a/data");
+    api.set("nodes/one", unreachable());
+    one.ok(&volume.stage(&first));
+    for _ in 0..2 {
+        two.fails(&volume.stage(&second), Code::FailedPrecondition, "node one");
+        api.await_round("persistentvolumes");
+    }
+    let taint = json!({ "key": "node.kubernetes.io/out-of-service" });
+    api.set("nodes/one", json!({ "spec": { "taints": [taint] } }));
+    until("the directory is free", DEADLINE, || {
+        (two.send(&volume.stage(&second)).code == 0).then_some(())
+    });
+}
+
+#[test]
 fn the_context_of_a_volume_has_a_stable_format() {
     let (cluster, api) = (plan().chunkservers(0).start(), Api::start());
     let controller = Driver::controller(&cluster, &api);

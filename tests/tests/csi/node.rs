@@ -37,7 +37,7 @@ pub(super) fn named_node<'a>(cluster: &'a Cluster, name: &str) -> Driver<'a> {
 /// What the kubelet knows about a volume.
 #[derive(Clone)]
 pub(super) struct Volume {
-    id: String,
+    pub(super) id: String,
     pub(super) context: Strings,
     pub(super) key: String,
     /// The first access mode.

@@ -1,18 +1,24 @@
 //! Takes a single-node volume away from a lost node, by replacing the volume's key.
 
+use gabion_client::FsPath;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
 use super::volumes::{Controller, Record};
 use crate::kubernetes::{condition, elements, text};
+use crate::messages::PATH_ENTRY;
 use crate::reservation::{Owner, Reservation};
 use crate::status::{Code, Status};
 
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
+fn is_out_of_service(node: &Value) -> bool {
+    elements(&node["spec"]["taints"]).any(|taint| taint["key"] == OUT_OF_SERVICE)
+}
+
 /// Returns why `node` cannot be expected to release the reservation of `owner`.
 fn loss(node: &Value, owner: &Owner) -> Option<&'static str> {
-    if elements(&node["spec"]["taints"]).any(|taint| taint["key"] == OUT_OF_SERVICE) {
+    if is_out_of_service(node) {
         Some("it is out of service")
     } else if condition(node, "Ready") == "Unknown" {
         Some("it is unreachable")
@@ -31,17 +37,45 @@ impl Controller {
         })
     }
 
+    async fn node(&self, owner: &Owner) -> Result<Option<Value>, Status> {
+        let resource = format!("nodes/{}", utf8_percent_encode(&owner.node, NON_ALPHANUMERIC));
+        match self.kubernetes.cluster_wide(&resource).await {
+            Err(status) if status.code == Code::NotFound => Ok(None),
+            node => node.map(Some),
+        }
+    }
+
+    /// Frees the existing directory that `csi` describes, if another node is waiting for it. The controller cannot replace its `key`,
+    /// so an operator must have declared that the owner is switched off.
+    pub(super) async fn free_directory(&self, csi: &Value, key: &str) -> Result<(), Status> {
+        let id = text(&csi["volumeHandle"]);
+        let reservation = Reservation {
+            client: self.client.clone(),
+            directory: FsPath::parse(text(&csi["volumeAttributes"][PATH_ENTRY]))?,
+            id: Reservation::id_for(id, key),
+        };
+        let (Some(owner), true) = reservation.read().await? else {
+            return Ok(());
+        };
+        if self.node(&owner).await?.as_ref().is_some_and(is_out_of_service) {
+            tracing::warn!(
+                id,
+                node = owner.node,
+                "taking a directory away from a node that is out of service"
+            );
+            reservation.release(&owner).await?;
+        }
+        reservation.dismiss_request().await
+    }
+
     /// Returns whether a lost node has the volume while another node is waiting for it.
     pub(super) async fn is_held_by_lost_node(&self, id: &str, record: &Record) -> Result<bool, Status> {
         let reservation = self.reservation(id, &record.key)?;
         let (Some(owner), true) = reservation.read().await? else {
             return Ok(false);
         };
-        let resource = format!("nodes/{}", utf8_percent_encode(&owner.node, NON_ALPHANUMERIC));
-        let reason = match self.kubernetes.cluster_wide(&resource).await {
-            Err(status) if status.code == Code::NotFound => Some("it has been deleted"),
-            node => loss(&node?, &owner),
-        };
+        let node = self.node(&owner).await?;
+        let reason = node.map_or(Some("it has been deleted"), |node| loss(&node, &owner));
         match reason {
             Some(reason) => tracing::warn!(id, node = owner.node, reason, "taking a volume away from a node"),
             None => reservation.dismiss_request().await?,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use gabion_client::KeyFile;
 use serde_json::Value;
+use serde_json::Value;
 
 use super::volumes::{Controller, State};
 use crate::kubernetes::{elements, secret_entry, text};
@@ -37,16 +38,17 @@ impl Controller {
         let secrets = self.kubernetes.secrets().await?;
         for spec in &volumes {
             let (id, reference) = (text(&spec["csi"]["volumeHandle"]), &spec["csi"]["nodeStageSecretRef"]);
-            if reference["name"] != id || reference["namespace"] != self.kubernetes.namespace {
+            if reference["namespace"] != self.kubernetes.namespace {
                 continue;
             }
-            let key = secrets.get(id).and_then(|secret| secret_entry(secret, KEY_ENTRY));
+            let secret = secrets.get(text(&reference["name"]));
+            let key = secret.and_then(|secret| secret_entry(secret, KEY_ENTRY));
             let key = key.and_then(|key| KeyFile::from_text(&key).ok());
             let key_name = key.as_ref().map(name_of);
             let is_single_node =
                 elements(&spec["accessModes"]).any(|mode| matches!(text(mode), "ReadWriteOnce" | "ReadWriteOncePod"));
             if (is_single_node || key.is_none())
-                && let Err(error) = self.check_volume(id, key_name).await
+                && let Err(error) = self.check_volume(&spec["csi"], key_name).await
             {
                 tracing::warn!(id, %error, "cannot check a volume");
             }
@@ -55,9 +57,16 @@ impl Controller {
     }
 
     /// `key_name` is the name of the key in the volume's Secret.
-    async fn check_volume(&self, id: &str, key_name: Option<&str>) -> Result<(), Status> {
-        let Some(mut record) = self.record(id).await?.filter(|record| record.state == State::Ready) else {
-            return Ok(());
+    async fn check_volume(&self, csi: &Value, key_name: Option<&str>) -> Result<(), Status> {
+        let id = text(&csi["volumeHandle"]);
+        let record = self
+            .record(id)
+            .await?
+            .filter(|_| csi["nodeStageSecretRef"]["name"] == id);
+        let mut record = match (record, key_name) {
+            (Some(record), _) if record.state == State::Ready => record,
+            (None, Some(key)) => return self.free_directory(csi, key).await,
+            _ => return Ok(()),
         };
         // A restore of the Secret or of the masters can leave a key in the Secret that no longer matches.
         let needs_secret = key_name.is_none_or(|name| name != record.key && record.has_key_like(name));
