@@ -30,9 +30,11 @@ const LOSS_PATH_BYTES_MAX: usize = 256;
 /// How long an entry was in use. Only data that was created recently can pile up in the trash without limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lifetime {
-    /// It existed for less than a minute, or it was recent and has been replaced.
+    /// It was removed after less than a minute.
     Fleeting,
-    /// It existed for less time than the trash keeps it.
+    /// It was replaced or truncated, after less time than the trash keeps it.
+    Replaced,
+    /// It was removed after less time than the trash keeps it.
     Recent,
     /// It existed for longer, or for an unknown time.
     Long,
@@ -47,9 +49,16 @@ pub struct Holding {
     pub path: FsPath,
     /// How long it was in use.
     pub lifetime: Lifetime,
+    /// What it holds.
+    pub amount: Amount,
+}
+
+/// The size of some entries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Amount {
     /// The bytes of all replicas. Other files and snapshots may share some of those.
     pub bytes: u64,
-    /// The number of its files and directories.
+    /// The number of files and directories.
     pub inodes: u64,
 }
 
@@ -62,6 +71,8 @@ pub struct Survey {
     pub oldest: usize,
     /// The number of entries in the whole trash.
     pub entries: u64,
+    /// What the trash has given up already, by directory.
+    pub losses: Vec<(FsPath, Amount)>,
 }
 
 /// Returns the totals of the trash, or `None` if it has nothing to give up. After a restore of the masters, no chunks are deleted.
@@ -95,7 +106,12 @@ pub fn survey(rows: &dyn Rows, limit: usize) -> Result<Survey, RowsError> {
     }
     let replicas = key::require(rows, &ClusterKey)?.settings.replicas;
     let holdings = found.iter().map(|(row, _)| holding(rows, row.ino, replicas, keep_ms));
+    let losses = losses(rows)?.into_iter().map(|loss| {
+        let (bytes, inodes) = (loss.bytes.saturating_mul(replicas.into()), loss.entries);
+        (loss.directory, Amount { bytes, inodes })
+    });
     Ok(Survey {
+        losses: losses.collect(),
         holdings: holdings.collect::<Result<_, _>>()?,
         oldest,
         entries,
@@ -120,13 +136,12 @@ fn holding(rows: &dyn Rows, ino: Ino, replicas: u8, keep_ms: u64) -> Result<Hold
         None if inode.is_directory() => weight.bytes.saturating_mul(replicas.into()),
         None => 0,
     };
-    let removed = record.removed.0;
+    let (removed, inodes) = (record.removed.0, weight.files + weight.directories);
     Ok(Holding {
         id: TrashId { ino, removed },
         lifetime: origin.map_or(Lifetime::Long, |origin| lifetime(origin, keep_ms)),
         path: record.path,
-        bytes,
-        inodes: weight.files + weight.directories,
+        amount: Amount { bytes, inodes },
     })
 }
 
@@ -134,9 +149,9 @@ fn lifetime(origin: &TrashOrigin, keep_ms: u64) -> Lifetime {
     match (origin.lived_ms, origin.cause) {
         (_, TrashCause::Changed | TrashCause::Renamed) => Lifetime::Fleeting,
         (None, _) | (_, TrashCause::Overwritten) => Lifetime::Long,
-        (Some(..FLEETING_MS), _) => Lifetime::Fleeting,
-        (Some(ms), _) if ms >= keep_ms => Lifetime::Long,
-        (_, TrashCause::Replaced | TrashCause::Truncated) => Lifetime::Fleeting,
+        (Some(ms), _) if ms >= keep_ms.max(FLEETING_MS) => Lifetime::Long,
+        (_, TrashCause::Replaced | TrashCause::Truncated) => Lifetime::Replaced,
+        (Some(..FLEETING_MS), TrashCause::Removed) => Lifetime::Fleeting,
         (_, TrashCause::Removed) => Lifetime::Recent,
     }
 }

@@ -208,7 +208,7 @@ fn losses_are_reported_to_those_whom_they_may_concern_until_they_expire() {
         survey
             .holdings
             .iter()
-            .all(|holding| (holding.lifetime, holding.bytes) == (Lifetime::Fleeting, 30))
+            .all(|holding| (holding.lifetime, holding.amount.bytes) == (Lifetime::Fleeting, 30))
     );
     let entries = Vec::from_iter(survey.holdings.iter().map(|holding| holding.id));
     for _ in 0..2 {
@@ -228,6 +228,8 @@ fn losses_are_reported_to_those_whom_they_may_concern_until_they_expire() {
         (loss.directory.as_str(), loss.entries, loss.bytes),
         ("/data/many", 100, 1000)
     );
+    let surveyed = trash_space::survey(&machine.rows, 1000).unwrap().losses;
+    assert_eq!(surveyed, [(loss.directory.clone(), trash_space::Amount { bytes: 3000, inodes: 100 })]);
     assert_eq!(losses(&machine, "stranger"), []);
     machine.tick(TRASH_MS);
     assert_eq!(losses(&machine, "job"), []);
