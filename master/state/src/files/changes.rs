@@ -238,7 +238,7 @@ fn truncate(tx: &mut Tx<'_>, file: Ino, asked: u64, wall_ms: i64) -> Result<Outc
         return Err(Refusal::FileTooLong.into());
     }
     let content = names::reachable(tx, file)?;
-    let Some(is_copied) = trash_truncation::prepare(tx, (file, &content), asked)? else {
+    let Some(is_copied) = trash_truncation::prepare(tx, file, asked)? else {
         return Ok(Outcome::Truncated { length: content.length });
     };
     // A file that one command can copy is also cut in one, because each further step would leave another version.

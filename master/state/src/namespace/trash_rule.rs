@@ -15,13 +15,10 @@ use super::{audit, entries, names, trash_guards, unlinked};
 use crate::history::lookup;
 use crate::migrate::levels::Added;
 use crate::store::hooks::{Departure, WHOLE_FILE};
-use crate::store::key::{AttributesKey, ExtentKey, Inode, InodeKey, Total, TotalKey};
+use crate::store::key::{AttributesKey, Inode, InodeKey, Total, TotalKey};
 use crate::store::reply::Refusal;
 use crate::store::rows::RowsError;
 use crate::store::tx::{ApplyError, Tx};
-
-/// A mirror cannot tell a target that a file was truncated. A write counts as such if it replaces this many bytes at the start, or all.
-const REWRITTEN_BYTES_MIN: u64 = 1 << 20;
 
 /// Returns whether the trash is responsible for `ino` when that loses the name `path`.
 pub(crate) fn protects(tx: &Tx<'_>, path: &FsPath, ino: Ino) -> Result<bool, RowsError> {
@@ -112,7 +109,6 @@ pub(crate) fn before_write(tx: &mut Tx<'_>, file: Ino, replaced: &[(u64, u64)]) 
     let inode = tx.require(&InodeKey(file))?;
     match can_copy(tx, &inode) {
         true => copy_content(tx, (&path, cause), (file, &inode)).map(|_| true),
-        false if tx.command.is_mirror_round() => Ok(false),
         false => Err(Refusal::TooLargeForTrash.into()),
     }
 }
@@ -123,7 +119,7 @@ pub(super) fn wanted_copy(
     file: Ino,
     replaced: &[(u64, u64)],
 ) -> Result<Option<(FsPath, TrashCause)>, RowsError> {
-    let Some(cause) = cause_of_write(tx, file, replaced)? else {
+    let Some(cause) = cause_of_write(tx, replaced)? else {
         return Ok(None);
     };
     let inode = tx.require(&InodeKey(file))?;
@@ -168,17 +164,10 @@ pub(crate) fn keep_record(tx: &mut Tx<'_>, (path, ino): (&FsPath, Ino), cause: T
 }
 
 /// Returns the cause under which the trash may want a copy before a write that replaces these ranges.
-fn cause_of_write(tx: &Tx<'_>, file: Ino, replaced: &[(u64, u64)]) -> Result<Option<TrashCause>, RowsError> {
-    if !tx.is_upgraded() || replaced.iter().all(|(from, to)| from >= to) {
+fn cause_of_write(tx: &Tx<'_>, replaced: &[(u64, u64)]) -> Result<Option<TrashCause>, RowsError> {
+    // A round of a mirror takes its copies from the snapshot that it starts from.
+    if !tx.is_upgraded() || tx.command.is_mirror_round() || replaced.iter().all(|(from, to)| from >= to) {
         return Ok(None);
-    }
-    if tx.command.is_mirror_round() {
-        let length = tx.require(&InodeKey(file))?.file().map_or(0, |content| content.length);
-        let extend = |end: u64, (from, to): &(u64, u64)| if *from <= end { end.max(*to) } else { end };
-        let is_rewritten = replaced.iter().fold(0, extend) >= length.min(REWRITTEN_BYTES_MIN);
-        // A mirror clears a file with many extents in steps. Only the first of those finds the old content.
-        let is_first = is_rewritten && tx.get(&ExtentKey::at(file, 0))?.is_some();
-        return Ok(is_first.then_some(TrashCause::Truncated));
     }
     Ok(match replaced.contains(&WHOLE_FILE) {
         true => Some(TrashCause::Truncated),
@@ -210,7 +199,7 @@ pub(super) fn can_copy(tx: &Tx<'_>, inode: &Inode) -> bool {
 }
 
 /// Puts a copy of `inode` into the trash, and returns its number.
-fn insert_copy(
+pub(crate) fn insert_copy(
     tx: &mut Tx<'_>,
     departed: Departed<'_>,
     (ino, inode): (Ino, &Inode),

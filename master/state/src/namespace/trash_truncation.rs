@@ -2,6 +2,7 @@
 //!
 //! A client repeats a truncation until the file has the new length. The first commands leave the file alone, and extend a copy in the
 //! trash. The others cut the file. Wherever that stops, the file or the copy is whole, and the other one is a beginning of it.
+//! A mirror's target makes such copies from a snapshot.
 
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::COPY_EXTENTS_MAX;
@@ -9,26 +10,22 @@ use gabion_protocol::limits::COPY_EXTENTS_MAX;
 use super::totals::Weight;
 use super::{trash_rows, trash_rule};
 use crate::chunks;
-use crate::history::lookup;
+use crate::history::{self, lookup};
 use crate::store::hooks::WHOLE_FILE;
 use crate::store::key::{
-    self, Body, Content, Extent, ExtentKey, Inode, InodeKey, Key as _, TrashKey, Truncation, TruncationKey,
+    self, Body, Content, Extent, ExtentKey, Inode, InodeKey, Key as _, Revision, TrashKey, Truncation, TruncationKey,
 };
-use crate::store::rows::RowsError;
+use crate::store::reply::Refusal;
+use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::{ApplyError, Tx};
 
 /// A truncation is abandoned if no step follows for this many milliseconds **[format]**.
 const PAUSE_MS_MAX: u64 = 60_000;
 
-/// Runs before `file`, which has this `content`, is cut to `length`. Returns `None` if it must not be cut yet, and otherwise whether
+/// Runs before `file` is cut to `length`. Returns `None` if it must not be cut yet, and otherwise whether
 /// this command has copied all of it.
-pub(crate) fn prepare(
-    tx: &mut Tx<'_>,
-    (file, content): (Ino, &Content),
-    length: u64,
-) -> Result<Option<bool>, ApplyError> {
-    let begun = tx.get(&TruncationKey(file))?.filter(|begun| begun.until > tx.now());
-    if length > 0 || begun.is_none() && trash_rule::can_copy(tx, &tx.require(&InodeKey(file))?) {
+pub(crate) fn prepare(tx: &mut Tx<'_>, file: Ino, length: u64) -> Result<Option<bool>, ApplyError> {
+    if length > 0 || begun(tx, file)?.is_none() && trash_rule::can_copy(tx, &tx.require(&InodeKey(file))?) {
         return trash_rule::before_write(tx, file, &[(length, u64::MAX)]).map(Some);
     }
     if tx.hooks().before_write(tx, file, &[WHOLE_FILE])? {
@@ -37,44 +34,68 @@ pub(crate) fn prepare(
     let Some((path, cause)) = trash_rule::wanted_copy(tx, file, &[WHOLE_FILE])? else {
         return Ok(Some(false));
     };
-    let mut unfinished_copy = match begun {
+    let is_complete = copy_in_steps(tx, (file, None), |tx, empty| trash_rule::copy_content(tx, (&path, cause), (file, empty)))?;
+    Ok(is_complete.then_some(false))
+}
+
+fn begun(tx: &Tx<'_>, file: Ino) -> Result<Option<Truncation>, RowsError> {
+    Ok(tx.get(&TruncationKey(file))?.filter(|begun| begun.until > tx.now()))
+}
+
+/// Copies some extents of `file` as of the revision `at`, and returns whether the copy is complete. The first step has `insert` put an
+/// empty inode into the trash. The caller removes the [`TruncationKey`] when it has changed the file.
+pub(crate) fn copy_in_steps(
+    tx: &mut Tx<'_>,
+    (file, at): (Ino, Option<Revision>),
+    insert: impl FnOnce(&mut Tx<'_>, &Inode) -> Result<Ino, ApplyError>,
+) -> Result<bool, ApplyError> {
+    let original = history::require(rows(tx, at), &InodeKey(file), at)?;
+    let (content, generation) = (original.file().ok_or(Refusal::FileGone { file })?, original.generation);
+    let mut unfinished_copy = match begun(tx, file)? {
         Some(begun) => begun.unfinished_copy,
         None => {
-            let empty = Inode {
-                body: Body::File(Content::empty(content.replicas, content.chunk_bytes)),
-                ..tx.require(&InodeKey(file))?
-            };
-            Some(trash_rule::copy_content(tx, (&path, cause), (file, &empty))?)
+            let body = Body::File(Content::empty(content.replicas, content.chunk_bytes));
+            Some(insert(tx, &Inode { body, ..original })?)
         }
     };
     if let Some(copy) = unfinished_copy {
         // It may have left the trash meanwhile.
         let record = tx.get(&TrashKey(copy))?;
         let is_wanted = record.is_some_and(|record| record.deadline > tx.now() && record.is_content_of(file));
-        if !is_wanted || extend(tx, (file, content), copy)? {
+        if !is_wanted || extend(tx, (file, at), (&content, generation), copy)? {
             unfinished_copy = None;
         }
     }
     let until = tx.now().plus(PAUSE_MS_MAX);
     tx.put(&TruncationKey(file), &Truncation { unfinished_copy, until });
-    Ok(unfinished_copy.is_none().then_some(false))
+    Ok(unfinished_copy.is_none())
 }
 
-/// Appends the next extents of `file` to its `copy`, and returns whether that is complete.
-fn extend(tx: &mut Tx<'_>, (file, content): (Ino, &Content), copy: Ino) -> Result<bool, RowsError> {
+/// Returns the rows that have the values as of `at`. What this command has changed reaches the history only at its end.
+fn rows<'a>(tx: &'a Tx<'_>, at: Option<Revision>) -> &'a dyn Rows {
+    if at.is_some() { tx.base() } else { tx.rows() }
+}
+
+/// Appends the next extents of `file`, which has this `content` and `generation`, to its `copy`. Returns whether that is complete.
+fn extend(
+    tx: &mut Tx<'_>,
+    (file, at): (Ino, Option<Revision>),
+    (content, generation): (&Content, u32),
+    copy: Ino,
+) -> Result<bool, RowsError> {
     let (mut inode, since) = (tx.require(&InodeKey(copy))?, tx.moment());
-    let is_unchanged = inode.generation == tx.require(&InodeKey(file))?.generation;
+    let is_unchanged = inode.generation == generation;
     trash_rows::count(tx, Weight::of_file(&inode), u64::wrapping_sub)?;
     let Body::File(kept) = &mut inode.body else {
         return Err(key::corrupt(&InodeKey(copy).encode(), "expected a file"));
     };
-    let (start, all) = (ExtentKey::at(file, kept.length), ExtentKey::prefix(file));
-    let mut extents = key::scan::<ExtentKey>(tx.rows(), &start.encode(), &key::prefix_end(&all), COPY_EXTENTS_MAX + 1)?;
+    let (start, (from, to)) = (ExtentKey::at(file, kept.length), ExtentKey::range_from(file, kept.length));
+    let mut extents = history::scan::<ExtentKey>(rows(tx, at), &from, &to, COPY_EXTENTS_MAX + 1, at)?;
     let next = extents.get(COPY_EXTENTS_MAX).map(|(row, _)| row.offset);
     extents.truncate(COPY_EXTENTS_MAX);
     // Compaction or a write may have moved the boundary at which the last step ended.
     if kept.length > 0
-        && let Some((row, extent)) = lookup::extent_before(tx.rows(), file, None, kept.length)?
+        && let Some((row, extent)) = lookup::extent_before(rows(tx, at), file, at, kept.length)?
         && row.offset + extent.length > kept.length
     {
         let skip = kept.length - row.offset;

@@ -6,9 +6,13 @@ use gabion_protocol::messages::master::mirrors::ContentEnd;
 use gabion_protocol::messages::master::{ChangedRange, RangeChanges};
 
 use crate::files::ranges;
-use crate::store::key::{self, ExtentKey, InodeKey, Key as _, WriteLeaseKey};
+use crate::history;
+use crate::store::key::{self, ExtentKey, InodeKey, Key as _, Revision, WriteLeaseKey};
 use crate::store::reply::{MirrorRefusal, Refusal};
 use crate::store::tx::{ApplyError, Tx, at_most};
+
+/// The most old extents that show whether a file is rewritten **[format]**.
+const EXAMINED_MAX: usize = 64;
 
 /// Returns whether `changes` leave the bytes of `file` as they are. The source sends those if only the number of replicas has changed.
 pub(super) fn is_unchanged(tx: &Tx<'_>, file: Ino, changes: &RangeChanges) -> Result<bool, ApplyError> {
@@ -17,6 +21,31 @@ pub(super) fn is_unchanged(tx: &Tx<'_>, file: Ino, changes: &RangeChanges) -> Re
     }
     let content = tx.require(&InodeKey(file))?.file();
     Ok(content.is_some_and(|content| changes.length.is_none_or(|length| length == content.length)))
+}
+
+/// Returns whether `changes` replace the first stored byte that `file` had at the revision `start`, and all others up to their `end`.
+/// That is all that a target sees of a truncation, and it holds for only one step of a round.
+pub(super) fn is_rewrite(
+    tx: &Tx<'_>,
+    (file, start): (Ino, Revision),
+    (changes, end): (&RangeChanges, ContentEnd),
+) -> Result<bool, ApplyError> {
+    if !tx.is_upgraded() {
+        return Ok(false);
+    }
+    at_most(changes.ranges.len(), WRITE_RANGES_MAX)?;
+    let (until, (from, to)) = (end.next_offset().unwrap_or(u64::MAX), ExtentKey::range_from(file, 0));
+    let mut old = history::scan::<ExtentKey>(tx.base(), &from, &to, EXAMINED_MAX, Some(start))?;
+    old.retain(|(row, _)| row.offset < until);
+    let extend = |end: u64, (from, to): (u64, u64)| if from <= end { end.max(to) } else { end };
+    let replaced_from = |offset| replaced(changes, u64::MAX).fold(offset, extend);
+    Ok(!old.is_empty() && old.iter().all(|(row, extent)| replaced_from(row.offset) >= until.min(row.offset + extent.length)))
+}
+
+/// Returns the start and the end of each range that `changes` overwrite or cut off in a file of this `length`.
+fn replaced(changes: &RangeChanges, length: u64) -> impl Iterator<Item = (u64, u64)> {
+    let bounds = |range: &ChangedRange| (range.offset, range.offset.saturating_add(range.length));
+    changes.ranges.iter().map(bounds).chain(changes.length.map(|new| (new, length)))
 }
 
 /// Applies `changes` to `file`, and keeps its modification time. If they would replace more extents than one command may, this only
@@ -69,13 +98,8 @@ fn first_clearing(
     length: u64,
 ) -> Result<Option<RangeChanges>, ApplyError> {
     at_most(changes.ranges.len(), WRITE_RANGES_MAX)?;
-    let replaced = changes
-        .ranges
-        .iter()
-        .map(|range| (range.offset, range.offset.saturating_add(range.length)));
-    let cut_off = changes.length.map(|new| (new, length));
     let (mut ranges, mut left) = (Vec::new(), BATCH_ROWS_MAX);
-    for (offset, end) in replaced.chain(cut_off).filter(|(offset, end)| offset < end) {
+    for (offset, end) in replaced(changes, length).filter(|(offset, end)| offset < end) {
         let at = |offset| ExtentKey::at(file, offset).encode();
         let found = key::scan::<ExtentKey>(tx.rows(), &at(offset), &at(end), left + 1)?;
         let excess = found.get(left).map(|(row, _)| row.offset);

@@ -23,8 +23,8 @@ use crate::history;
 use crate::namespace::entries::join;
 use crate::namespace::totals::Weight;
 use crate::namespace::trash_rows::Departed;
-use crate::namespace::{arrival, entries, names, symlinks, trash_rule};
-use crate::store::key::{self, AttributesKey, Body, DentryKey, Inode, InodeKey, Key as _, Revision, Total, TotalKey};
+use crate::namespace::{arrival, entries, names, symlinks, trash_rule, trash_truncation};
+use crate::store::key::{self, AttributesKey, Body, DentryKey, Inode, InodeKey, Key as _, Parent, Revision, Total, TotalKey};
 use crate::store::reply::Refusal;
 use crate::store::tx::{ApplyError, Tx, if_allowed};
 
@@ -326,10 +326,29 @@ impl Tree {
         Ok(())
     }
 
+    /// Gives the trash a part of `file` as it was when the round began. Returns whether the trash needs no more.
+    pub(super) fn keep_content(&self, tx: &mut Tx<'_>, file: Ino) -> Result<bool, ApplyError> {
+        let at = Some(self.start.revision);
+        let old = history::require(tx.base(), &InodeKey(file), at)?;
+        let place = old.names().find_map(|name| self.former_path(tx, name.clone()).transpose());
+        let Some((directory, path)) = place.transpose()? else { return Ok(true) };
+        if !trash_rule::protects(tx, &path, file)? {
+            return Ok(true);
+        }
+        trash_truncation::copy_in_steps(tx, (file, at), |tx, empty| {
+            let departed = Departed { path: &path, directory, cause: TrashCause::Truncated };
+            let copy = trash_rule::insert_copy(tx, departed, (file, empty), self.wall_ms)?;
+            let attributes = history::get(tx.base(), &AttributesKey(file), at)?.unwrap_or_default();
+            tx.put_attributes(copy, attributes.without_hidden());
+            let place = (directory, path.name().unwrap_or_default());
+            history::trail::unpark(tx, copy, place, (self.root, self.start.revision))?;
+            Ok(copy)
+        })
+    }
+
     /// Returns the directory and the path that the parked `entry` of `ino` stands for.
     fn former_place(&self, tx: &Tx<'_>, entry: &DentryKey, ino: Ino) -> Result<Option<(Ino, FsPath)>, ApplyError> {
-        let at_start = |ino| history::get(tx.base(), &InodeKey(ino), Some(self.start.revision));
-        let Some(inode) = at_start(ino)? else { return Ok(None) };
+        let Some(inode) = history::get(tx.base(), &InodeKey(ino), Some(self.start.revision))? else { return Ok(None) };
         let mut lost = None;
         for name in inode.names() {
             let row = DentryKey::new(name.ino, &name.name);
@@ -337,7 +356,12 @@ impl Tree {
                 lost = Some(name.clone());
             }
         }
-        let Some(mut place) = lost else { return Ok(None) };
+        lost.map_or(Ok(None), |place| self.former_path(tx, place))
+    }
+
+    /// Returns the directory of `place` and the path that it had when the round began, if that was in the tree.
+    fn former_path(&self, tx: &Tx<'_>, mut place: Parent) -> Result<Option<(Ino, FsPath)>, ApplyError> {
+        let at_start = |ino| history::get(tx.base(), &InodeKey(ino), Some(self.start.revision));
         let (directory, mut below) = (place.ino, format!("/{}", place.name));
         while place.ino != self.root {
             match at_start(place.ino)?.filter(|above| above.has_name() && place.ino != Ino::ROOT) {

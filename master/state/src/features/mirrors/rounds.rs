@@ -18,7 +18,7 @@ use super::takeover::buckets;
 use super::{ROWS_MAX, content, rescue};
 use crate::history;
 use crate::store::invocation::Purpose;
-use crate::store::key::{InodeKey, Mirror, PendingWork, Revision};
+use crate::store::key::{InodeKey, Mirror, PendingWork, Revision, TruncationKey};
 use crate::store::reply::{MirrorRefusal, Refusal};
 use crate::store::tx::{ApplyError, Tx, at_most};
 
@@ -208,7 +208,11 @@ fn apply(
         if !content::is_unchanged(tx, file, changes)? {
             tree.start.keep(tx, file)?;
         }
-        is_complete = content::write(tx, session, file, (changes, *end), tree.wall_ms)?;
+        let is_rewrite = content::is_rewrite(tx, (file, tree.start.revision), (changes, *end))?;
+        is_complete = (!is_rewrite || tree.keep_content(tx, file)?) && content::write(tx, session, file, (changes, *end), tree.wall_ms)?;
+        if is_complete && is_rewrite {
+            tx.remove(&TruncationKey(file))?;
+        }
         offset = offset.or(Some(0));
         if is_complete {
             offset = end.next_offset();

@@ -15,6 +15,7 @@ mod recovery;
 mod replicas;
 mod rules;
 mod takeover;
+mod trash;
 
 const UNLIMITED: Budget = Budget {
     rows: usize::MAX,

@@ -1,0 +1,108 @@
+//! The trash of a target.
+
+use gabion_protocol::limits::{COPY_EXTENTS_MAX, WRITE_RANGES_MAX};
+use gabion_protocol::messages::master::TrashCause::{Removed, Replaced};
+use gabion_protocol::messages::master::{Change, FileChange, TrashRef};
+
+use super::*;
+
+#[test]
+fn the_trash_of_a_target_gets_what_a_round_removes_under_its_former_path() {
+    let (mut source, mut target) = pair_at(6);
+    source.edit_at("/m/d", create_directory()).unwrap();
+    for at in ["/m/d/f", "/m/d/moved", "/m/g"] {
+        source.edit_at(at, create_file()).unwrap();
+    }
+    target.follow(&mut source);
+    let directory = target.inode_at("/m/d");
+    source.run(rename("/m/d/moved", "/m/g", true)).unwrap();
+    source.run(remove("/m/d", true)).unwrap();
+    target.follow(&mut source);
+    let entries = read::trash_below(&target.machine.rows, &FsPath::root(), None, 9)
+        .unwrap()
+        .entries;
+    let origin = |at: usize| entries[at].origin.clone().unwrap();
+    let found = Vec::from_iter((0..entries.len()).map(|at| (entries[at].path.as_str(), origin(at).cause)));
+    assert_eq!(found, [("/m/d", Removed), ("/m/d/f", Removed), ("/m/g", Replaced)]);
+    assert_eq!((entries[0].id.ino, origin(1).directory), (directory, directory));
+}
+
+/// Rewrites the file `/m/f` that `fills` have written in one round each, and checks that the target's trash has exactly its old state.
+#[track_caller]
+fn assert_kept(fills: impl IntoIterator<Item = impl FnOnce(&mut World)>, rewrite: impl FnOnce(&mut World)) {
+    let (mut source, mut target) = pair_at(6);
+    source.edit_at("/m/f", create_file()).unwrap();
+    for fill in fills {
+        fill(&mut source);
+        target.follow(&mut source);
+    }
+    let old = target.dump_of("/m/f").remove("/m/f").unwrap();
+    while source.stat(Ino::ROOT, "/m/f").unwrap().entry.length > 0 {
+        let (file, lease, what) = (source.inode_at("/m/f"), None, Change::Truncate { length: 0 });
+        source.run(ClientCommand::ChangeFile(FileChange { file, lease, what })).unwrap();
+    }
+    rewrite(&mut source);
+    target.follow(&mut source);
+    let kept = read::trash_below(&target.machine.rows, &FsPath::root(), None, 9).unwrap();
+    assert_eq!(Vec::from_iter(kept.entries.iter().map(|entry| entry.path.as_str())), ["/m/f"]);
+    let file = target.inode_at("/m/f");
+    assert_eq!(key::get(&target.machine.rows, &key::TruncationKey(file)).unwrap(), None);
+    target.act(MirrorAction::Promote).unwrap();
+    let (what, to) = (TrashRef::Ino(kept.entries[0].id.ino), Some(path("/out/f")));
+    target.run(ClientCommand::Restore { what, to }).unwrap();
+    assert_eq!(target.dump_of("/out/f")["/out/f"].replace("/out/", "/m/"), old);
+    target.machine.check();
+}
+
+fn write(offset: u64, bytes: &[u8]) -> impl FnOnce(&mut World) {
+    move |world| drop(world.write_at("/m/f", offset, bytes).unwrap())
+}
+
+/// Writes a byte with an extent of its own at each of `offsets`.
+fn scatter(offsets: impl Iterator<Item = usize>) -> impl FnOnce(&mut World) {
+    move |world| {
+        put(world, "/out/bytes", b"x");
+        let bytes = world.inode_at("/out/bytes");
+        for offset in offsets {
+            world.edit_at("/m/f", share(bytes, 0, offset as u64, 1)).unwrap();
+        }
+        world.run(remove("/out/bytes", false)).unwrap();
+    }
+}
+
+#[test]
+fn the_trash_of_a_target_gets_the_old_state_of_a_rewritten_file() {
+    assert_kept([write(0, b"old content")], |_| ());
+    assert_kept([write(0, b"old content")], write(0, b"new"));
+    assert_kept([write(0, b"old")], write(20, b"after a hole"));
+    assert_kept([write(20, b"after a hole")], write(0, b"new"));
+    assert_kept([write(0, b"old")], |world| {
+        write(0, b"new")(world);
+        let mut update = mutation(Ino::ROOT, "/m/f", EditAction::Update);
+        (update.edit.options.attributes.mode, update.times.modified) = (Some(0o600), Some(FileTime::new(2000, 2)));
+        world.mutate(vec![update]).unwrap();
+        world.run(rename("/m/f", "/m/g", false)).unwrap();
+    });
+}
+
+#[test]
+fn the_trash_of_a_target_gets_a_file_of_many_extents_once() {
+    // The new content takes several steps.
+    assert_kept([scatter(0..600)], scatter(0..600));
+    // The copy does.
+    let part = |first: usize| scatter((first..first + WRITE_RANGES_MAX).map(|number| 2 * number));
+    assert_kept((0..=COPY_EXTENTS_MAX).step_by(WRITE_RANGES_MAX).map(part), write(0, b"new"));
+}
+
+#[test]
+fn the_trash_of_a_target_gets_no_file_that_keeps_some_of_its_bytes() {
+    let (mut source, mut target) = pair_at(6);
+    put(&mut source, "/m/f", b"old content");
+    target.follow(&mut source);
+    for (offset, bytes) in [(0, &b"O"[..]), (11, b" and more"), (1, b"ld content and less")] {
+        source.write_at("/m/f", offset, bytes).unwrap();
+        target.follow(&mut source);
+    }
+    let kept = read::trash_below(&target.machine.rows, &FsPath::root(), None, 9).unwrap();
+    assert!(kept.entries.is_empty());
+}
