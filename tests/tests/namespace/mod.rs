@@ -12,4 +12,5 @@ pub(crate) mod snapshots;
 pub(crate) mod symlinks;
 pub(crate) mod trash;
 pub(crate) mod trees;
+pub(crate) mod undo_costs;
 pub(crate) mod undone_removals;
