@@ -85,7 +85,12 @@ const INODES: Measure = |amount| amount.inodes;
 /// Returns the entries to give up now. That may not be enough, so ask again once their space is free.
 #[must_use]
 pub fn plan(survey: &Survey, pressure: Pressure) -> Vec<TrashId> {
-    let young = Vec::from_iter(survey.holdings.iter().filter(|holding| holding.lifetime != Lifetime::Long));
+    let young = Vec::from_iter(
+        survey
+            .holdings
+            .iter()
+            .filter(|holding| holding.lifetime != Lifetime::Long),
+    );
     let young_bytes = sum(young.iter().copied(), BYTES);
     if pressure.lacking > 0 {
         if young_bytes > pressure.lacking.min(sum(&survey.holdings, BYTES)) / HELPFUL_PART {
@@ -106,7 +111,10 @@ pub fn plan(survey: &Survey, pressure: Pressure) -> Vec<TrashId> {
     });
     // A few disposable entries are not the reason why space is scarce.
     let bytes_max = pressure.scarce.unwrap_or(u64::MAX).max(young_bytes / HELPFUL_PART);
-    let limits = [(Vec::from_iter(disposable), BYTES, bytes_max), (young, INODES, pressure.inodes_max)];
+    let limits = [
+        (Vec::from_iter(disposable), BYTES, bytes_max),
+        (young, INODES, pressure.inodes_max),
+    ];
     for (holdings, measure, limit) in limits {
         let surveyed = sum(holdings.iter().copied(), measure);
         let held = match survey.oldest < survey.holdings.len() {
@@ -122,7 +130,10 @@ pub fn plan(survey: &Survey, pressure: Pressure) -> Vec<TrashId> {
 }
 
 fn sum<'a>(holdings: impl IntoIterator<Item = &'a Holding>, measure: Measure) -> u64 {
-    holdings.into_iter().map(|holding| measure(holding.amount)).fold(0, u64::saturating_add)
+    holdings
+        .into_iter()
+        .map(|holding| measure(holding.amount))
+        .fold(0, u64::saturating_add)
 }
 
 /// Returns as many of the first `holdings` as are needed to reach `amount`. Those that hold nothing are skipped.
@@ -196,7 +207,10 @@ fn descend<'a>(shares: Vec<Share<'a>>, measure: Measure, ordered: &mut Vec<&'a H
 
 /// Orders the entries of one directory by their lifetimes, and then by the weight of their paths. If that is similar, the older goes first.
 fn in_one_directory<'a>(shares: &[Share<'a>], measure: Measure) -> Vec<&'a Holding> {
-    let (mut holdings, mut weights) = (Vec::from_iter(shares.iter().filter_map(|share| share.holding)), BTreeMap::new());
+    let (mut holdings, mut weights) = (
+        Vec::from_iter(shares.iter().filter_map(|share| share.holding)),
+        BTreeMap::new(),
+    );
     for &holding in &holdings {
         let weight: &mut u64 = weights.entry(&holding.path).or_default();
         *weight = weight.saturating_add(measure(holding.amount));
@@ -226,7 +240,9 @@ mod tests {
 
     /// As [`given_up`], when some directories have lost these bytes already.
     fn given_up_after(losses: &[(&str, u64)], entries: &[(&str, Lifetime, u64)], pressure: Pressure) -> Vec<u64> {
-        let losses = losses.iter().map(|&(path, bytes)| (FsPath::parse(path).unwrap(), Amount { bytes, inodes: 1 }));
+        let losses = losses
+            .iter()
+            .map(|&(path, bytes)| (FsPath::parse(path).unwrap(), Amount { bytes, inodes: 1 }));
         let holdings = entries
             .iter()
             .zip(0..)
@@ -299,7 +315,10 @@ mod tests {
 
     #[test]
     fn scarce_space_spares_the_replaced_files_of_a_bystander() {
-        let scarce = Pressure { scarce: Some(1), ..AMPLE };
+        let scarce = Pressure {
+            scarce: Some(1),
+            ..AMPLE
+        };
         let mut entries = vec![("/ann/thesis", Replaced, 30), ("/job/step-1", Recent, 80)];
         assert_eq!(given_up(&entries, scarce), [0u64; 0]);
         entries.extend([("/ann/notes", Replaced, 2); 3]);

@@ -39,7 +39,10 @@ fn the_trash_adds_no_sync() {
         ("m1", "gabion_raft_sync_duration_seconds_count"),
         ("c1", "gabion_disk_sync_duration_seconds_count"),
     ];
-    let mounts = [("kept", Mount::start(&cluster, &[])), ("lost", Mount::start(&cluster, &["--now"]))];
+    let mounts = [
+        ("kept", Mount::start(&cluster, &[])),
+        ("lost", Mount::start(&cluster, &["--now"])),
+    ];
     for step in ["echo 1 > $f", "echo 2 > $f", "echo 3 > new; mv new $f", "rm $f"] {
         let [(with, seconds), (without, _)] = mounts.each_ref().map(|(directory, mount)| {
             let script = format!("set +x; mkdir -p {directory}; cd {directory}; for f in {{1..100}}; do {step}; done");
@@ -52,7 +55,10 @@ fn the_trash_adds_no_sync() {
         assert!(with[0] <= without[0] + seconds + 20.0 && with[1] <= without[1] + 20.0);
     }
     let listed = cluster.gabion().args(["trash", "list", "-o", "json"]).run().ok().text();
-    assert_eq!((listed.matches("\"/kept/").count(), listed.matches("\"/lost/").count()), (300, 0));
+    assert_eq!(
+        (listed.matches("\"/kept/").count(), listed.matches("\"/lost/").count()),
+        (300, 0)
+    );
 }
 
 #[test]
@@ -60,8 +66,14 @@ fn restoring_a_snapshot_costs_as_much_in_a_large_tree_as_in_a_small_one() {
     let cluster = start();
     let gabion = |line: &str| cluster.gabion().args(line.split(' ')).run().ok().text();
     let series = [
-        ("m1", "gabion_master_request_duration_seconds_count{operation=\"query\"}"),
-        ("m1", "gabion_master_request_duration_seconds_count{operation=\"command\"}"),
+        (
+            "m1",
+            "gabion_master_request_duration_seconds_count{operation=\"query\"}",
+        ),
+        (
+            "m1",
+            "gabion_master_request_duration_seconds_count{operation=\"command\"}",
+        ),
     ];
     let [small, large] = [("/small", 3), ("/large", 1200)].map(|(top, directories)| {
         let put = |name: &str, bytes: &[u8]| {
@@ -75,7 +87,9 @@ fn restoring_a_snapshot_costs_as_much_in_a_large_tree_as_in_a_small_one() {
         put("0/below/changed", b"newer");
         put("new", b"new");
         gabion(&format!("rm -r {top}/1"));
-        let requests = growth(&cluster, series, || drop(gabion(&format!("snapshot restore --delete {top}@s"))));
+        let requests = growth(&cluster, series, || {
+            drop(gabion(&format!("snapshot restore --delete {top}@s")))
+        });
         assert_eq!(gabion(&format!("cat {top}/0/below/changed")), "old");
         assert_eq!(cluster.names(top).len(), directories);
         assert_eq!(cluster.names(&format!("{top}/1")), ["below"]);

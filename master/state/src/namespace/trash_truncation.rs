@@ -34,7 +34,9 @@ pub(crate) fn prepare(tx: &mut Tx<'_>, file: Ino, length: u64) -> Result<Option<
     let Some((path, cause)) = trash_rule::wanted_copy(tx, file, &[WHOLE_FILE])? else {
         return Ok(Some(false));
     };
-    let is_complete = copy_in_steps(tx, (file, None), |tx, empty| trash_rule::copy_content(tx, (&path, cause), (file, empty)))?;
+    let is_complete = copy_in_steps(tx, (file, None), |tx, empty| {
+        trash_rule::copy_content(tx, (&path, cause), (file, empty))
+    })?;
     Ok(is_complete.then_some(false))
 }
 
@@ -89,7 +91,10 @@ fn extend(
     let Body::File(kept) = &mut inode.body else {
         return Err(key::corrupt(&InodeKey(copy).encode(), "expected a file"));
     };
-    let (start, (from, to)) = (ExtentKey::at(file, kept.length), ExtentKey::range_from(file, kept.length));
+    let (start, (from, to)) = (
+        ExtentKey::at(file, kept.length),
+        ExtentKey::range_from(file, kept.length),
+    );
     let mut extents = history::scan::<ExtentKey>(rows(tx, at), &from, &to, COPY_EXTENTS_MAX + 1, at)?;
     let next = extents.get(COPY_EXTENTS_MAX).map(|(row, _)| row.offset);
     extents.truncate(COPY_EXTENTS_MAX);

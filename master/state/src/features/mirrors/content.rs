@@ -39,13 +39,20 @@ pub(super) fn is_rewrite(
     old.retain(|(row, _)| row.offset < until);
     let extend = |end: u64, (from, to): (u64, u64)| if from <= end { end.max(to) } else { end };
     let replaced_from = |offset| replaced(changes, u64::MAX).fold(offset, extend);
-    Ok(!old.is_empty() && old.iter().all(|(row, extent)| replaced_from(row.offset) >= until.min(row.offset + extent.length)))
+    Ok(!old.is_empty()
+        && old
+            .iter()
+            .all(|(row, extent)| replaced_from(row.offset) >= until.min(row.offset + extent.length)))
 }
 
 /// Returns the start and the end of each range that `changes` overwrite or cut off in a file of this `length`.
 fn replaced(changes: &RangeChanges, length: u64) -> impl Iterator<Item = (u64, u64)> {
     let bounds = |range: &ChangedRange| (range.offset, range.offset.saturating_add(range.length));
-    changes.ranges.iter().map(bounds).chain(changes.length.map(|new| (new, length)))
+    changes
+        .ranges
+        .iter()
+        .map(bounds)
+        .chain(changes.length.map(|new| (new, length)))
 }
 
 /// Applies `changes` to `file`, and keeps its modification time. If they would replace more extents than one command may, this only

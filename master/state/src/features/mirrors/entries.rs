@@ -24,7 +24,9 @@ use crate::namespace::entries::join;
 use crate::namespace::totals::Weight;
 use crate::namespace::trash_rows::Departed;
 use crate::namespace::{arrival, entries, names, symlinks, trash_rule, trash_truncation};
-use crate::store::key::{self, AttributesKey, Body, DentryKey, Inode, InodeKey, Key as _, Parent, Revision, Total, TotalKey};
+use crate::store::key::{
+    self, AttributesKey, Body, DentryKey, Inode, InodeKey, Key as _, Parent, Revision, Total, TotalKey,
+};
 use crate::store::reply::Refusal;
 use crate::store::tx::{ApplyError, Tx, if_allowed};
 
@@ -330,13 +332,21 @@ impl Tree {
     pub(super) fn keep_content(&self, tx: &mut Tx<'_>, file: Ino) -> Result<bool, ApplyError> {
         let at = Some(self.start.revision);
         let old = history::require(tx.base(), &InodeKey(file), at)?;
-        let place = old.names().find_map(|name| self.former_path(tx, name.clone()).transpose());
-        let Some((directory, path)) = place.transpose()? else { return Ok(true) };
+        let place = old
+            .names()
+            .find_map(|name| self.former_path(tx, name.clone()).transpose());
+        let Some((directory, path)) = place.transpose()? else {
+            return Ok(true);
+        };
         if !trash_rule::protects(tx, &path, file)? {
             return Ok(true);
         }
         trash_truncation::copy_in_steps(tx, (file, at), |tx, empty| {
-            let departed = Departed { path: &path, directory, cause: TrashCause::Truncated };
+            let departed = Departed {
+                path: &path,
+                directory,
+                cause: TrashCause::Truncated,
+            };
             let copy = trash_rule::insert_copy(tx, departed, (file, empty), self.wall_ms)?;
             let attributes = history::get(tx.base(), &AttributesKey(file), at)?.unwrap_or_default();
             tx.put_attributes(copy, attributes.without_hidden());
@@ -348,7 +358,9 @@ impl Tree {
 
     /// Returns the directory and the path that the parked `entry` of `ino` stands for.
     fn former_place(&self, tx: &Tx<'_>, entry: &DentryKey, ino: Ino) -> Result<Option<(Ino, FsPath)>, ApplyError> {
-        let Some(inode) = history::get(tx.base(), &InodeKey(ino), Some(self.start.revision))? else { return Ok(None) };
+        let Some(inode) = history::get(tx.base(), &InodeKey(ino), Some(self.start.revision))? else {
+            return Ok(None);
+        };
         let mut lost = None;
         for name in inode.names() {
             let row = DentryKey::new(name.ino, &name.name);

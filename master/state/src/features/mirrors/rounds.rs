@@ -209,7 +209,8 @@ fn apply(
             tree.start.keep(tx, file)?;
         }
         let is_rewrite = content::is_rewrite(tx, (file, tree.start.revision), (changes, *end))?;
-        is_complete = (!is_rewrite || tree.keep_content(tx, file)?) && content::write(tx, session, file, (changes, *end), tree.wall_ms)?;
+        is_complete = (!is_rewrite || tree.keep_content(tx, file)?)
+            && content::write(tx, session, file, (changes, *end), tree.wall_ms)?;
         if is_complete && is_rewrite {
             tx.remove(&TruncationKey(file))?;
         }

@@ -229,7 +229,16 @@ fn losses_are_reported_to_those_whom_they_may_concern_until_they_expire() {
         ("/data/many", 100, 1000)
     );
     let surveyed = trash_space::survey(&machine.rows, 1000).unwrap().losses;
-    assert_eq!(surveyed, [(loss.directory.clone(), trash_space::Amount { bytes: 3000, inodes: 100 })]);
+    assert_eq!(
+        surveyed,
+        [(
+            loss.directory.clone(),
+            trash_space::Amount {
+                bytes: 3000,
+                inodes: 100
+            }
+        )]
+    );
     assert_eq!(losses(&machine, "stranger"), []);
     machine.tick(TRASH_MS);
     assert_eq!(losses(&machine, "job"), []);

@@ -84,17 +84,16 @@ impl Snapshot {
     }
 
     async fn restore_in_place(&self, tree: &mut Tree) {
-        // The other names of a linked file may or may not change with it, so those are restored only with the whole tree.
-        let is_closed = |path: &&String| {
-            let has_no_links = |image: &Image| image.files(path).all(|(_, node)| image.names(node.id).count() == 1);
-            let is_linked_now = |(_, node): (_, &Node)| tree.image.names(node.id).count() > 1;
-            ancestors(path).all(|directory| tree.image.is_directory(directory))
-                && has_no_links(&self.image)
-                && has_no_links(&tree.image)
-                && !self.image.files(path).any(is_linked_now)
-        };
-        let part = fastrand::choice(Vec::from_iter(self.image.0.keys().filter(is_closed)));
+        let has_parents = |path: &&String| ancestors(path).all(|directory| tree.image.is_directory(directory));
+        let part = fastrand::choice(Vec::from_iter(self.image.0.keys().filter(has_parents)));
         let path = choose(&["", part.map_or("", String::as_str)]);
+        // A name outside the restored part keeps its content. Whether it stays linked depends on whether that has changed.
+        let is_linked = |(_, node): (_, &Node)| {
+            [&self.image, &tree.image]
+                .iter()
+                .any(|image| image.names(node.id).count() > 1)
+        };
+        let has_links = !path.is_empty() && self.image.files(path).chain(tree.image.files(path)).any(is_linked);
         let mut expected = tree.image.clone();
         expected.0.retain(|other, _| !is_within(other, path));
         let has_moved_out = |node: &Node| expected.names(node.id).next().is_some();
@@ -108,7 +107,7 @@ impl Snapshot {
             options: Options::default().delete(true),
             path,
             expected,
-            knows: Knows::Links,
+            knows: if has_links { Knows::Files } else { Knows::Links },
         };
         restore.check(tree).await;
     }

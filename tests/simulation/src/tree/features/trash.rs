@@ -18,9 +18,13 @@ use crate::tree::site::{at, elsewhere, must, top};
 use crate::tree::state::{Record, Tree, UPGRADED};
 use crate::workload::one_in;
 
-/// The files that the next audit must find.
 #[derive(Default)]
-pub(super) struct Trash(Vec<Lost>);
+pub(super) struct Trash {
+    /// The files that the next audit must find.
+    lost: Vec<Lost>,
+    /// The number of entries that the trash had given up at the last audit.
+    given_up: u64,
+}
 
 struct Lost {
     /// The call that has lost the file.
@@ -71,7 +75,7 @@ impl Feature for Trash {
             false => after.names(node.id).next().is_none(),
         };
         for (_, node) in before.files(path).filter(|(_, node)| is_lost(node)) {
-            self.0.push(Lost {
+            self.lost.push(Lost {
                 call: call.clone(),
                 names: Vec::from_iter(before.names(node.id).cloned()),
                 content: node.content.clone().unwrap_or_default(),
@@ -95,14 +99,20 @@ impl Trash {
             result.unwrap_or_else(|error| panic!("{} cannot leave the trash: {}", entry.path, error.report()));
             for (below, node) in tree.site.read(&to).await.files("") {
                 let path = format!("{}{below}", path_of(&entry));
-                self.0
+                self.lost
                     .retain(|lost| !(lost.names.contains(&path) && node.content.as_ref() == Some(&lost.content)));
             }
             must(async || admin.delete_all(&to).await).await;
         }
-        self.0.retain(|lost| !tree.purged.contains(&lost.content));
-        for lost in std::mem::take(&mut self.0) {
-            if !lost.has_version(tree).await && must(async || admin.trash_losses(&top()).await).await.is_empty() {
+        self.lost.retain(|lost| !tree.purged.contains(&lost.content));
+        // A fault may have filled the disks since the last audit.
+        let losses = must(async || admin.trash_losses(&top()).await).await;
+        let given_up = losses.iter().map(|loss| loss.entries).sum();
+        if std::mem::replace(&mut self.given_up, given_up) != given_up {
+            self.lost.clear();
+        }
+        for lost in std::mem::take(&mut self.lost) {
+            if !lost.has_version(tree).await {
                 let details = format!("{} has lost {} bytes", lost.call, lost.content.len());
                 known::report(Breach::Unrecoverable, &tree.facts(lost.call.facts()), details);
             }

@@ -39,12 +39,17 @@ fn assert_kept(fills: impl IntoIterator<Item = impl FnOnce(&mut World)>, rewrite
     let old = target.dump_of("/m/f").remove("/m/f").unwrap();
     while source.stat(Ino::ROOT, "/m/f").unwrap().entry.length > 0 {
         let (file, lease, what) = (source.inode_at("/m/f"), None, Change::Truncate { length: 0 });
-        source.run(ClientCommand::ChangeFile(FileChange { file, lease, what })).unwrap();
+        source
+            .run(ClientCommand::ChangeFile(FileChange { file, lease, what }))
+            .unwrap();
     }
     rewrite(&mut source);
     target.follow(&mut source);
     let kept = read::trash_below(&target.machine.rows, &FsPath::root(), None, 9).unwrap();
-    assert_eq!(Vec::from_iter(kept.entries.iter().map(|entry| entry.path.as_str())), ["/m/f"]);
+    assert_eq!(
+        Vec::from_iter(kept.entries.iter().map(|entry| entry.path.as_str())),
+        ["/m/f"]
+    );
     let file = target.inode_at("/m/f");
     assert_eq!(key::get(&target.machine.rows, &key::TruncationKey(file)).unwrap(), None);
     target.act(MirrorAction::Promote).unwrap();
@@ -91,7 +96,10 @@ fn the_trash_of_a_target_gets_a_file_of_many_extents_once() {
     assert_kept([scatter(0..600)], scatter(0..600));
     // The copy does.
     let part = |first: usize| scatter((first..first + WRITE_RANGES_MAX).map(|number| 2 * number));
-    assert_kept((0..=COPY_EXTENTS_MAX).step_by(WRITE_RANGES_MAX).map(part), write(0, b"new"));
+    assert_kept(
+        (0..=COPY_EXTENTS_MAX).step_by(WRITE_RANGES_MAX).map(part),
+        write(0, b"new"),
+    );
 }
 
 #[test]
