@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use gabion_client::KeyFile;
 use serde_json::Value;
-use serde_json::Value;
 
 use super::volumes::{Controller, State};
 use crate::kubernetes::{elements, secret_entry, text};
