@@ -559,10 +559,10 @@ fn a_guest_finds_nothing_in_the_trash_that_a_round_has_put_there() {
     for (name, is_shown) in [(guest("ann").id, false), ("bob".to_owned(), true)] {
         away.machine.read_as(&name, |rows| {
             for page in [
-                read::trash(rows, None, 9),
-                read::trash_below(rows, &path("/m/a"), None, 9),
+                read::trash(rows, None, 9).unwrap(),
+                read::trash_below(rows, &path("/m/a"), None, 9).unwrap(),
             ] {
-                assert_eq!(page.unwrap().entries.len(), 1 + usize::from(is_shown), "{name}");
+                assert_eq!(page.entries.len(), 1 + usize::from(is_shown), "{name}");
             }
             for what in [TrashRef::Ino(former), TrashRef::Path(path("/m/a/former"))] {
                 assert_eq!(read::trashed(rows, &what).is_ok(), is_shown, "{name}");
