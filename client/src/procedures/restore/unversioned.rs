@@ -65,8 +65,8 @@ impl Comparison<'_> {
             if index < live.len() && then == path && self.is_in_place() {
                 continue;
             }
-            // A directory that is made again must count as old in a second run.
-            let is_made = old.found.entry.is_directory() && !matches!(old.origin, Origin::Trash(..));
+            // An entry that is made again must count as old in a second run.
+            let is_made = !matches!(old.origin, Origin::Trash(..));
             if let Some(posix) = old
                 .found
                 .posix
