@@ -31,8 +31,8 @@ gabion_protocol::settings! {
         ssd_dirs: Vec<PathBuf> = Vec::new(),
         /// The directories in `dirs` that count as hard disks, whatever the kernel reports.
         hdd_dirs: Vec<PathBuf> = Vec::new(),
-        /// Do not warn if several directories in `dirs` are on the same file system. Each file system's space is counted only once,
-        /// regardless of this setting.
+        /// Do not warn if several directories in `dirs` are on the same file system, or if another chunkserver uses the same disk.
+        /// This changes neither where replicas go, nor how space is counted.
         allow_shared_disks: bool = false,
         /// The `host:port` on which the chunkserver listens.
         listen: String,
@@ -42,7 +42,7 @@ gabion_protocol::settings! {
         masters: Vec<String>,
         /// The name of the chunkserver's rack or other failure domain. The replicas of a chunk are placed in at least two racks
         /// whenever two have room. Names must match exactly, including letter case and spaces. All servers without a name count as
-        /// one rack.
+        /// one rack. If the cluster has only one rack, and some machine runs several chunkservers, each machine counts as a rack.
         rack: String = String::new(),
         /// Space on each disk that is never used for chunks. Half of it, up to 128 MiB, is held in a reserve file, so that deletions
         /// still work if another program fills the disk.

@@ -1,12 +1,13 @@
-//! Tells each master what stays the same while this server runs: its program, and the encryption of its disks.
+//! Tells each master what stays the same while this server runs: its program, its hardware, and the encryption of its disks.
 
 use std::time::Duration;
 
-use gabion_protocol::ServerId;
+use gabion_protocol::hello::LEVEL_MAX;
 use gabion_protocol::messages::master::{
-    Call, ChunkserverCall, EncryptionCall, EncryptionReport, Program, ProgramReport,
+    Call, ChunkserverCall, EncryptionCall, EncryptionReport, HardwareReport, Program, ProgramReport,
 };
 use gabion_protocol::net::Connection;
+use gabion_protocol::{ServerId, machine};
 
 use super::handle::{ANSWER, Masters, ask};
 
@@ -14,7 +15,7 @@ use super::handle::{ANSWER, Masters, ask};
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 impl Masters {
-    /// Sends both reports. The master counts the uptime from there, so once is enough.
+    /// Sends the reports. The master counts the uptime from there, so once is enough.
     pub(super) async fn report_program(&self, server: ServerId, connection: &Connection) {
         let incarnation = self.0.store.identity().incarnation;
         let program = || {
@@ -33,7 +34,20 @@ impl Masters {
                 disks,
             }))
         };
-        tokio::join!(deliver(connection, program), deliver(connection, encryption));
+        let hardware = || {
+            Call::Chunkserver(ChunkserverCall::Hardware(HardwareReport {
+                server,
+                incarnation,
+                machine: machine::kernel_id(),
+                disks: self.0.store.exclusive_disks(),
+            }))
+        };
+        let if_known = async {
+            if connection.peer().introduction.level >= LEVEL_MAX {
+                deliver(connection, hardware).await;
+            }
+        };
+        tokio::join!(if_known, deliver(connection, program), deliver(connection, encryption));
     }
 }
 

@@ -264,6 +264,7 @@ impl FakeMaster {
                 master::ChunkserverCall::Disks(_)
                 | master::ChunkserverCall::Traffic(_)
                 | master::ChunkserverCall::Program(_)
+                | master::ChunkserverCall::Hardware(_)
                 | master::ChunkserverCall::Revocations(_),
             )
             | master::Call::Encryption(_)

@@ -15,6 +15,7 @@
 //! | [`erasure`] | which chunks are encoded and where, and what repair does about stripes |
 //! | [`clocks`] | whose wall clock is wrong |
 //! | [`events`] | which events the findings of an overview call for |
+//! | [`hardware`] | which chunkservers share a machine or a disk |
 //! | [`hold_back`] | for which chunkservers repair waits, because they have failed together |
 //! | [`paths`] | which hosts are to blame for bad network paths, and how to avoid them |
 //! | [`recount`] | when all chunks are counted again |
@@ -34,6 +35,7 @@ pub mod damaged;
 pub mod draw;
 pub mod erasure;
 pub mod events;
+pub mod hardware;
 pub mod hold_back;
 pub mod inventory;
 pub mod paths;

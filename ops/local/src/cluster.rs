@@ -279,7 +279,8 @@ impl<'a> Node<'a> {
     pub(crate) fn command(&self) -> Result<Command, Failure> {
         let mut command = Command::new(self.program()?);
         match self.kind() {
-            Kind::Master | Kind::Chunkserver => command.arg("--config"),
+            Kind::Master => command.arg("--config"),
+            Kind::Chunkserver => command.args(["--set", "allow_shared_disks=true", "--config"]),
             Kind::Gateway => command
                 .args(self.is_enabled("allow_anonymous")?.then_some("--allow-anonymous"))
                 .args(["--quiet", "--listen", &self.setting("listen")?])

@@ -146,10 +146,10 @@ checks! {
         "Check the disk with `smartctl` and in the kernel's log, and look for other programs that use it. To replace it, \
          run `gabion admin disk drain`.";
     DISK_SHARED: Warning, exit EXIT_WARNING, grace 0,
-        "Several of a chunkserver's directories are on the same file system.",
-        "A disk may not be mounted where you expect it. The space on the shared file system is counted only once.",
-        "Mount the missing disk, or drain one of the directories. If the directories are meant to share a file \
-         system, set `allow_shared_disks = true`.";
+        "Several of a chunkserver's directories are on the same file system, or several chunkservers use the same disk.",
+        "A disk may not be mounted where you expect it. Replicas on a shared disk are lost together.",
+        "Mount the missing disk, or drain one of the directories or chunkservers. If they are meant to share it, set \
+         `allow_shared_disks = true`.";
     PATH_BROKEN: Warning, exit EXIT_WARNING, grace 0,
         "Running servers cannot connect to each other or exchange large packets, or several client machines cannot \
          reach the same server. The finding names that server, or both ends of a single broken path.",

@@ -78,6 +78,8 @@ pub struct MasterFacts {
     pub full_tables: Subjects,
     /// The number of entries that the trash has given up for lack of space, and their bytes.
     pub trash_given_up: (u64, u64),
+    /// The chunkservers that share a disk with another one.
+    pub shared_disks: Subjects,
 }
 
 impl MasterFacts {

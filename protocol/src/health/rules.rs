@@ -49,9 +49,9 @@ pub fn findings(
     thresholds: &Thresholds,
     mut age: impl FnMut(&str) -> Duration,
 ) -> Vec<Finding> {
-    let shared = overview.servers.iter().flat_map(shared_disks).collect();
-    let words = ("disk", "on a shared file system");
-    let mut found = vec![about(&DISK_SHARED, words, shared, "admin disk list")];
+    let mut shared = Vec::from_iter(overview.servers.iter().flat_map(shared_disks));
+    shared.extend_from_slice(&facts.shared_disks);
+    let mut found = vec![about(&DISK_SHARED, ("disk", "shared"), shared, "admin health --detail")];
     found.extend(of_masters(overview));
     found.extend(of_servers(overview, thresholds));
     // A master without a leader may be the one that is cut off: it must not call data missing that others can read.

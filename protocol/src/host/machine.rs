@@ -1,8 +1,12 @@
-//! The machine that this process runs on: what identifies it, and how much of its memory the process may use.
+//! The machine that this process runs on: what identifies it and its disks, and how much of its memory the process may use.
 
+use std::fs;
 use std::path::Path;
 
+use rustix::fs::{major, makedev, minor};
 use serde::{Deserialize, Serialize};
+
+const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 /// Tells machines apart, however many addresses each one has **[format]**. A container with its own network counts as a machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -12,13 +16,44 @@ impl MachineTag {
     /// Returns the tag of this machine, which is derived from its boot id and network namespace, or else from its name.
     #[must_use]
     pub fn own() -> Self {
-        let of_kernel = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").and_then(|boot| {
-            let namespace = std::fs::read_link("/proc/self/ns/net")?;
+        let of_kernel = fs::read_to_string(BOOT_ID).and_then(|boot| {
+            let namespace = fs::read_link("/proc/self/ns/net")?;
             Ok(format!("{boot}{}", namespace.display()).into_bytes())
         });
         let identity = of_kernel.unwrap_or_else(|_| rustix::system::uname().nodename().to_bytes().to_vec());
         Self(crc32fast::hash(&identity).to_be_bytes())
     }
+}
+
+/// Returns an id that all processes on this kernel share, even those in containers. It is the boot id, or else the machine's name.
+#[must_use]
+pub fn kernel_id() -> String {
+    fs::read_to_string(BOOT_ID).map_or_else(
+        |_| rustix::system::uname().nodename().to_string_lossy().into_owned(),
+        |boot| boot.trim().to_owned(),
+    )
+}
+
+/// Returns the numbers of the whole disks below the file system on `device`. A device that sysfs does not know counts as a disk.
+#[must_use]
+pub fn disks_below(device: u64) -> Vec<u64> {
+    let disks = whole_disks(format!("/sys/dev/block/{}:{}", major(device), minor(device)).as_ref());
+    if disks.is_empty() { vec![device] } else { disks }
+}
+
+/// Follows partitions, volumes and arrays down from the device that has the directory `device` in sysfs.
+fn whole_disks(device: &Path) -> Vec<u64> {
+    if device.join("partition").exists() {
+        return whole_disks(&device.join(".."));
+    }
+    let lower = fs::read_dir(device.join("slaves")).into_iter().flatten().flatten();
+    let lower = Vec::from_iter(lower.flat_map(|entry| whole_disks(&entry.path())));
+    let own = || {
+        let number = fs::read_to_string(device.join("dev")).ok()?;
+        let (major, minor) = number.trim().split_once(':')?;
+        Some(makedev(major.parse().ok()?, minor.parse().ok()?))
+    };
+    if lower.is_empty() { Vec::from_iter(own()) } else { lower }
 }
 
 /// Returns the machine's memory in bytes, or the limit of this process's control group if that is lower.
@@ -27,8 +62,8 @@ pub fn memory_bytes() -> u64 {
     let machine = rustix::system::sysinfo();
     #[allow(clippy::useless_conversion, reason = "the type is narrower on 32-bit machines")]
     let installed = u64::from(machine.totalram).saturating_mul(machine.mem_unit.into());
-    let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let limit = group_limit(&groups, |file| std::fs::read_to_string(file).ok());
+    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let limit = group_limit(&groups, |file| fs::read_to_string(file).ok());
     limit.map_or(installed, |limit| limit.min(installed))
 }
 
@@ -52,6 +87,31 @@ fn group_limit(groups: &str, read: impl Fn(&Path) -> Option<String>) -> Option<u
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn partitions_and_volumes_lead_to_their_disks() {
+        let (sysfs, [a, b]) = (tempfile::tempdir().unwrap(), [makedev(8, 0), makedev(8, 16)]);
+        for (name, number, lower, expected) in [
+            ("sda", "8:0\n", "", vec![a]),
+            ("sda/sda1", "8:1\n", "", vec![a]),
+            ("sdb", "8:16\n", "", vec![b]),
+            ("raid", "9:0\n", "sda/sda1 sdb", vec![a, b]),
+            ("volume", "253:0\n", "raid", vec![a, b]),
+        ] {
+            let device = sysfs.path().join(name);
+            fs::create_dir_all(device.join("slaves")).unwrap();
+            fs::write(device.join("dev"), number).unwrap();
+            if name.contains('/') {
+                fs::write(device.join("partition"), "1").unwrap();
+            }
+            for (index, lower) in lower.split_whitespace().enumerate() {
+                std::os::unix::fs::symlink(sysfs.path().join(lower), device.join(format!("slaves/{index}"))).unwrap();
+            }
+            let mut disks = whole_disks(&device);
+            disks.sort_unstable();
+            assert_eq!(disks, expected, "{name}");
+        }
+    }
 
     #[test]
     fn the_lowest_limit_of_a_group_and_its_parents_applies() {

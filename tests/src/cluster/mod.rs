@@ -464,14 +464,8 @@ impl Cluster {
             .into_iter()
             .chain(self.plan.second_dirs.get(&node.name))
             .collect();
-        // A test's second directory is usually on the same file system as the first.
-        let sharing = if dirs.len() > 1 {
-            "allow_shared_disks = true\n"
-        } else {
-            ""
-        };
         format!(
-            "name = {:?}\ndirs = {dirs:?}\n{sharing}key_file = {:?}\nlisten = {:?}\nadvertise = {:?}\nmasters = {masters:?}\n{}{}\n",
+            "name = {:?}\ndirs = {dirs:?}\nallow_shared_disks = true\nkey_file = {:?}\nlisten = {:?}\nadvertise = {:?}\nmasters = {masters:?}\n{}{}\n",
             node.name,
             self.path().join(format!("{}.key", node.name)),
             node.address,

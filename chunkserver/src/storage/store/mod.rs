@@ -145,6 +145,14 @@ impl Store {
         layout::shared(staying.filter_map(|disk| Some((disk.dir.as_path(), disk.device?))))
     }
 
+    /// Returns the device numbers of the whole disks that no other chunkserver should use.
+    pub(crate) fn exclusive_disks(&self) -> Vec<u64> {
+        let devices = self.0.disks.iter().filter_map(|disk| disk.device);
+        let exclusive = devices.filter(|_| !self.0.allow_shared_disks);
+        let disks = exclusive.flat_map(gabion_protocol::machine::disks_below);
+        disks.take(gabion_protocol::limits::DISKS_MAX).collect()
+    }
+
     /// Logs and reports the damaged chunks that recovery has found on `disk`.
     fn record_recovery(&self, disk: &Disk, recovered: &Recovered) {
         for (chunk, record, what) in &recovered.damaged {

@@ -1,7 +1,7 @@
 //! The pure core of the fleet: turns heartbeats into the health of servers. All times are arguments: monotonic, since
 //! any fixed moment.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -68,6 +68,10 @@ pub struct FleetView {
     newest: Option<ServerId>,
     /// The servers whose advertised addresses this leader cannot connect to.
     unreachable: Arc<BTreeSet<ServerId>>,
+    /// The machine of each server, if the machines stand in for racks.
+    machines: Arc<BTreeMap<ServerId, String>>,
+    /// The number of those machines.
+    machine_count: usize,
     /// Since when this master leads: silence counts from here at the earliest, unless more is proved.
     leads_since: Option<Duration>,
     /// What a majority of masters has proved since then.
@@ -88,6 +92,8 @@ impl FleetView {
             registered: ServerMap::new(),
             newest: None,
             unreachable: Arc::default(),
+            machines: Arc::default(),
+            machine_count: 0,
             leads_since: None,
             proof: None,
             lost_before: None,
@@ -239,6 +245,24 @@ impl FleetView {
     #[must_use]
     pub fn is_address_unreachable(&self, server: ServerId) -> bool {
         self.unreachable.contains(&server)
+    }
+
+    /// Lets `machines` stand in for the racks with which their servers have registered.
+    pub fn set_machines(&mut self, machines: BTreeMap<ServerId, String>) {
+        self.machine_count = BTreeSet::from_iter(machines.values()).len();
+        self.machines = Arc::new(machines);
+    }
+
+    /// Returns the rack in which `server` counts, given the one with which it has `registered`.
+    #[must_use]
+    pub fn rack<'a>(&'a self, server: ServerId, registered: &'a str) -> &'a str {
+        self.machines.get(&server).map_or(registered, String::as_str)
+    }
+
+    /// Returns in how many racks the servers count, given the number of racks with which they have `registered`.
+    #[must_use]
+    pub fn racks(&self, registered: usize) -> usize {
+        registered.max(self.machine_count)
     }
 
     /// Records that this master leads from `now` on. Every server gets one full timeout before it becomes suspect or

@@ -17,6 +17,7 @@
 pub(super) mod admission;
 mod degraded;
 pub(super) mod disks;
+mod hardware;
 pub(super) mod heartbeat;
 pub(super) mod highest_ids;
 pub(super) mod inventory;

@@ -284,6 +284,7 @@ impl Master {
             facts.lacks_first_backup = self.lacks_first_backup().await?;
             let (leader, clocks) = (format!("m{}", self.id), &self.memory.health.clocks);
             facts.wrong_clocks = clocks.lock().wrong(leader, wall_ms(), monotonic());
+            facts.shared_disks = self.shared_disks().await?;
             facts.slow_disks = self.slow_disks().await?;
             self.add_mirror_facts(&mut facts).await?;
             facts.full_tables = self.read_stale(|view| room::nearly_full(view)).await?;

@@ -274,6 +274,7 @@ async fn dispatch(master: &Arc<Master>, sender: &Peer, call: Call, dependencies:
             ChunkserverCall::Inventory(report) => Box::pin(master.inventory(identity, *report)),
             ChunkserverCall::Disks(report) => Box::pin(master.disk_report(identity, *report)),
             ChunkserverCall::DiskSpeeds(report) => Box::pin(master.disk_speed_report(identity, report)),
+            ChunkserverCall::Hardware(report) => Box::pin(master.hardware_report(identity, report)),
             ChunkserverCall::Append(records) => Box::pin(master.append(identity, *records)),
             ChunkserverCall::Traffic(report) => Box::pin(master.traffic_report(identity, report)),
             ChunkserverCall::Program(report) => Box::pin(master.program_report(peer, report)),

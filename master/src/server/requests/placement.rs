@@ -32,7 +32,7 @@ impl Master {
         let (rows, now) = (self.server_rows().await?, monotonic());
         let drawn = self.fleet.read(|fleet| {
             let at = |index: usize| candidate(fleet, &rows.list[index], &rows, now);
-            draw(wanted, rows.list.len(), rows.racks, at)
+            draw(wanted, rows.list.len(), fleet.racks(rows.racks), at)
         });
         if let Some(chains) = drawn.or_else(|| self.place_beside_avoided(wanted, &rows, now)) {
             return Ok(Ok(PlacedChains {
@@ -193,7 +193,7 @@ pub(in crate::server) fn candidate(
     Candidate {
         server: *id,
         name: server.name.clone(),
-        rack: server.rack.clone(),
+        rack: fleet.rack(*id, &server.rack).to_owned(),
         bytes_free: load.bytes_free,
         streams: load.streams.saturating_add(seen.map_or(0, |seen| seen.placed)),
         health,

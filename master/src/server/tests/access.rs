@@ -108,6 +108,7 @@ fn requests(session: SessionId) -> Vec<(Needs, Call)> {
     let shared = SharedChunk { stock: Ino(0), generation: UploadGeneration(1), seal };
     let reports = samples! { ChunkserverCall:
         OtherRole: CountDegraded { within_ms: 0 },
+        OtherRole: Hardware(HardwareReport { server, incarnation, machine: text(), disks: vec![] }),
         OtherRole: DiskSpeeds(DiskSpeedReport { server, incarnation, disks: vec![] }),
         OtherRole: Register(Registration { server: None, incarnation, boot: 1, address: text(), rack: text() }),
         OtherRole: Beat(Heartbeat { server, incarnation, epoch: Epoch::default(), load: Load::default(), done: vec![], damaged: vec![] }),

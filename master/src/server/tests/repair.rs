@@ -230,3 +230,28 @@ async fn a_returned_server_costs_nobody_a_copy_before_it_proves_its_own() {
     assert_eq!((live(&mut client).await, reread), (2, 2), "both that stay were re-read");
     stop(masters).await;
 }
+
+#[gabion_simulated_kernel::test]
+async fn replicas_leave_a_shared_machine_and_new_ones_avoid_it() {
+    let cluster = Cluster::of(1);
+    let _masters = cluster.start().await;
+    let mut living = register_all(&cluster, &["one", "two"]).await;
+    let mut client = cluster.client().await;
+    let (crowded, _) = store(&mut client, "/old", b"bytes").await;
+    living.extend(register_all(&cluster, &["three"]).await);
+    for (server, machine) in living.iter_mut().zip(["shared", "shared", "own"]) {
+        let report = ChunkserverCall::Hardware(HardwareReport {
+            server: server.beat.server,
+            incarnation: server.beat.incarnation,
+            machine: machine.to_owned(),
+            disks: Vec::new(),
+        });
+        server.peer.ask(&Call::Chunkserver(report)).await.unwrap();
+    }
+    let alone = living[2].beat.server;
+    for file in 0..20 {
+        let (_, holders) = store(&mut client, &format!("/{file}"), b"bytes").await;
+        assert!(holders.contains(&alone), "{holders:?}");
+    }
+    assert_eq!(beat_until(&mut living, alone, replicate_order).await.chunk, crowded);
+}

@@ -264,4 +264,6 @@ pub enum ChunkserverCall {
     },
     /// Reports how fast the disks are. Answer: `Response::AvoidedDisks`.
     DiskSpeeds(super::DiskSpeedReport),
+    /// Names the chunkserver's machine and disks, once on each connection. Answer: `Response::Done`.
+    Hardware(super::HardwareReport),
 }

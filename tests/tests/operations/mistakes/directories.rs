@@ -5,12 +5,25 @@ use gabion_tests::{Cluster, DEADLINE, until};
 use super::{admin, assert_mentions, await_healthy, configure, dirs, upload};
 
 #[test]
+fn health_names_chunkservers_that_share_a_disk() {
+    let mut cluster = Cluster::plan().masters(1).prepare();
+    for name in ["c1", "c3"] {
+        configure(&cluster, name, |settings| drop(settings.remove("allow_shared_disks")));
+    }
+    cluster.start_all();
+    let finding = cluster.await_finding("DISK_SHARED", 8);
+    assert_mentions(&finding, "details", &["c1", "c3", "same disk"]);
+    assert_eq!(finding["count"], 1, "{finding}");
+}
+
+#[test]
 fn directories_on_one_disk_count_once_with_a_warning() {
     let mut cluster = Cluster::plan().masters(1).prepare();
     let outer = cluster.node("c2").dir.clone();
     let (beside, nested) = (cluster.path().join("beside"), outer.join("nested"));
     configure(&cluster, "c2", |settings| {
-        settings["dirs"] = dirs(&[&outer, &beside, &nested])
+        settings["dirs"] = dirs(&[&outer, &beside, &nested]);
+        settings.remove("allow_shared_disks");
     });
     let checked = cluster.server_tool("c2").arg("--check-config").run().ok();
     assert_eq!(checked.stderr.matches("same file system").count(), 2, "{checked}");

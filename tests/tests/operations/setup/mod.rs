@@ -126,6 +126,7 @@ impl Site {
                     .arg("--config")
                     .arg(root.join(config))
                     .args(["--set", "reserve=32MiB"])
+                    .env("GABION_CHUNKSERVER_ALLOW_SHARED_DISKS", "true")
                     .env("GABION_MASTER_HEALTH__FREE_PERCENT", "0")
                     .env("GABION_MASTER_RAFT__HEARTBEAT", "500ms");
                 self.servers.entry(unit.path()).or_insert_with(|| server.start());

@@ -12,6 +12,7 @@ pub(in crate::server) mod suspect_replicas;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use gabion_plan::hardware::Hardware;
 use gabion_plan::slow_disks::DiskSpeeds;
 use gabion_protocol::ids::{ChunkId, ReplicaNumber, ServerId};
 use gabion_protocol::messages::master::EncryptionReport;
@@ -23,6 +24,7 @@ pub(crate) struct ServerMemory {
     pub(crate) disks: disks::Disks,
     pub(crate) disk_speeds: Mutex<DiskSpeeds>,
     pub(crate) encryption: Mutex<BTreeMap<ServerId, EncryptionReport>>,
+    pub(crate) hardware: Mutex<Hardware>,
     pub(crate) highest_ids: highest_ids::HighestIds,
     pub(crate) inventories: inventories::Inventories,
     pub(crate) orders: Arc<order_watch::OrderWatch>,

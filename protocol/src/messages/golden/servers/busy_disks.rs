@@ -24,6 +24,17 @@ fn queued_writes() {
 }
 
 #[test]
+fn hardware() {
+    let call = ChunkserverCall::Hardware(crate::messages::master::HardwareReport {
+        server: ServerId(3),
+        incarnation: Incarnation([4; 16]),
+        machine: "m".to_owned(),
+        disks: vec![5],
+    });
+    assert_eq!(encode(&call), [&[12, 3][..], &[4; 16], &[1, b'm', 1, 5]].concat());
+}
+
+#[test]
 fn slow_disks() {
     let request = Request::ReadUnlessSlow {
         token: token(),

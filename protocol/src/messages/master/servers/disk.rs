@@ -54,6 +54,19 @@ pub struct DiskReport {
     pub leaving: Vec<(ChunkId, ReplicaNumber)>,
 }
 
+/// Says which hardware a chunkserver uses, so that the masters can tell which servers fail together.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HardwareReport {
+    /// The reporting chunkserver.
+    pub server: ServerId,
+    /// The incarnation of its directories.
+    pub incarnation: Incarnation,
+    /// The id of its machine, at most [`crate::limits::NAME_BYTES_MAX`] bytes.
+    pub machine: String,
+    /// The device numbers of the disks that it should have to itself; at most [`crate::limits::DISKS_MAX`].
+    pub disks: Vec<u64>,
+}
+
 /// A leader's order to a chunkserver for one of its disks. Repeated until a report shows that it was carried out, for a
 /// minute at most.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -212,7 +212,7 @@ impl ReplicaCounter {
         let mut serving = BTreeMap::new();
         for (id, server) in read::servers(&rows)? {
             if !server.retired && fleet.health(id, server.incarnation, now) != Health::Lost {
-                serving.insert(id, server.rack);
+                serving.insert(id, fleet.rack(id, &server.rack).to_owned());
             }
         }
         let reports = read::damage_reports(&rows, DAMAGE_MAX)?;
