@@ -106,6 +106,11 @@ impl Access {
         self.options.iter().any(|option| option == READ_ONLY)
     }
 
+    /// Returns whether the volume that has this `context` may need a reservation, although the context does not say so.
+    pub(crate) fn lacks_summary(&self, context: &Strings) -> bool {
+        self.mode.is_single_node() && !self.has_read_only_option() && !context.contains_key(ACCESS_ENTRY)
+    }
+
     /// Returns whether a node must reserve the volume that has this `context`.
     pub(crate) fn is_exclusive(&self, context: &Strings) -> bool {
         self.exclusive || self.mode.is_single_node() && says(context, EXCLUSIVE)
@@ -129,6 +134,16 @@ impl Access {
 pub(crate) fn bypasses_trash(capabilities: &[VolumeCapability]) -> bool {
     let mut parsed = capabilities.iter().flat_map(|one| Access::parse(Some(one)));
     parsed.any(|access| access.options.iter().any(|option| option == "--now"))
+}
+
+/// Returns what a context lacks if the first of the volume's access `modes` is for one node. These are the names in Kubernetes.
+pub(crate) fn summarise(modes: &[&str]) -> (String, String) {
+    let access = match ["ReadWriteMany", "ReadOnlyMany"].map(|mode| modes.contains(&mode)) {
+        [true, _] => WRITABLE,
+        [false, true] => ONE_WRITER,
+        [false, false] => EXCLUSIVE,
+    };
+    (ACCESS_ENTRY.to_owned(), access.to_owned())
 }
 
 fn says(context: &Strings, access: &str) -> bool {

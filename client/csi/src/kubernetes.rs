@@ -87,6 +87,13 @@ impl Kubernetes {
         self.request(Method::GET, &format!("/api/v1/{resource}"), None).await
     }
 
+    /// Returns the specifications of the PersistentVolumes of `driver`.
+    pub(crate) async fn persistent_volumes(&self, driver: &str) -> Result<Vec<Value>, Status> {
+        let list = self.cluster_wide("persistentvolumes").await?;
+        let all = elements(&list["items"]).map(|volume| &volume["spec"]);
+        Ok(all.filter(|spec| spec["csi"]["driver"] == driver).cloned().collect())
+    }
+
     /// Reads a resource of the API group `apps`.
     pub(crate) async fn apps(&self, resource: &str) -> Result<Value, Status> {
         let path = format!("/apis/apps/v1/namespaces/{}/{resource}", self.namespace);

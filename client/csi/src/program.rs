@@ -42,6 +42,8 @@ enum Arguments {
         kubernetes: Kubernetes,
     },
     /// Mount volumes on this node
+    // It reads only resources that have no namespace.
+    #[command(mut_arg("namespace", |namespace| namespace.required(false).default_value("default").hide(true)))]
     Node {
         #[command(flatten)]
         plugin: Plugin,

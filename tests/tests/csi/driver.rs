@@ -107,6 +107,8 @@ pub(super) struct Driver<'a> {
     cluster: &'a Cluster,
     pub(super) socket: PathBuf,
     pub(super) process: Process,
+    /// The Kubernetes API of a node service.
+    pub(super) api: Option<Api>,
 }
 
 impl<'a> Driver<'a> {
@@ -128,6 +130,7 @@ impl<'a> Driver<'a> {
             cluster,
             socket,
             process,
+            api: None,
         }
     }
 

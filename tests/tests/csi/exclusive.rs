@@ -20,7 +20,7 @@ fn next_key(api: &Api, id: &str, old: &str) -> String {
 }
 
 #[test]
-fn a_second_node_waits_for_the_first_unless_an_old_volume_has_not_opted_in() {
+fn a_second_node_waits_for_the_first_unless_the_volume_is_shared() {
     if !is_possible(&[]) {
         return;
     }
@@ -34,7 +34,18 @@ fn a_second_node_waits_for_the_first_unless_an_old_volume_has_not_opted_in() {
     let mixed = Volume::create(&controller, &api, "b", &[READ_WRITE_ONCE, READ_WRITE_MANY]);
     // A node that cannot mount the volume does not keep it.
     two.fails(&new.with("memory=1KiB").stage(&second), Code::Unavailable, "memory");
-    // A live mount cannot opt in.
+    // A live mount keeps its access modes.
+    let set_modes = |modes: &[&str]| {
+        for api in [&one, &two].into_iter().flat_map(|node| &node.api) {
+            api.set("persistentvolumes", json!({ "items": [] }));
+            api.add_volume_with_modes("b", "/kubernetes/b/data", &["ReadWriteOnce", "ReadWriteMany"]);
+            api.add_volume_with_modes("a", "/kubernetes/a/data", modes);
+        }
+    };
+    let (once, shared) = (&["ReadWriteOnce"][..], &["ReadWriteOnce", "ReadWriteMany"][..]);
+    set_modes(shared);
+    one.ok(&old.stage(&first));
+    set_modes(once);
     one.ok(&old.stage(&first));
     let opted_in = old.with("memory=128MiB,exclusive");
     one.fails(
@@ -44,13 +55,16 @@ fn a_second_node_waits_for_the_first_unless_an_old_volume_has_not_opted_in() {
     );
     one.ok(&at(UNSTAGE, &first));
     let one_pod = Volume::create(&controller, &api, "c", &[READ_WRITE_ONCE_POD]).with("");
-    for (volume, is_exclusive) in [
-        (new.with(""), true),
-        (one_pod, true),
-        (old.with("exclusive"), true),
-        (old, false),
-        (mixed, false),
+    for (volume, modes, is_exclusive) in [
+        (new.with(""), once, true),
+        (one_pod, once, true),
+        (old.with(""), once, true),
+        (old.with("exclusive"), shared, true),
+        (old.with("ro"), once, false),
+        (old, shared, false),
+        (mixed, shared, false),
     ] {
+        set_modes(modes);
         one.ok(&volume.stage(&first));
         if is_exclusive {
             for _ in 0..2 {

@@ -17,7 +17,11 @@ pub(super) fn start_node<'a>(cluster: &'a Cluster, name: &str, option: Option<&s
     let mut options = vec![format!("--node={name}")];
     options.extend(["state", "keeper", "ready-file"].map(|option| format!("--{option}={}", file(option).display())));
     options.extend(option.map(str::to_owned));
-    Driver::start(cluster, "node", file("socket"), &options, None)
+    let api = Api::start();
+    options.extend_from_slice(&api.options);
+    let mut driver = Driver::start(cluster, "node", file("socket"), &options, None);
+    driver.api = Some(api);
+    driver
 }
 
 /// Waits until the newest service of the node `name` is ready.

@@ -30,7 +30,7 @@ impl Controller {
 
     /// Succeeds if a volume without a record has no data either.
     async fn require_gone(&self, id: &str) -> Result<(), Status> {
-        for spec in self.persistent_volumes().await? {
+        for spec in self.kubernetes.persistent_volumes(&self.driver_name).await? {
             if spec["csi"]["volumeHandle"] == id
                 && let Ok(path) = FsPath::parse(text(&spec["csi"]["volumeAttributes"][PATH_ENTRY]))
                 && found(self.client.stat(&path).await)?.is_some()

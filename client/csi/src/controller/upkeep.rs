@@ -22,18 +22,8 @@ impl Controller {
         }
     }
 
-    /// Returns the specifications of this driver's PersistentVolumes.
-    pub(super) async fn persistent_volumes(&self) -> Result<Vec<Value>, Status> {
-        let list = self.kubernetes.cluster_wide("persistentvolumes").await?;
-        let all = elements(&list["items"]).map(|volume| &volume["spec"]);
-        Ok(all
-            .filter(|spec| spec["csi"]["driver"] == self.driver_name)
-            .cloned()
-            .collect())
-    }
-
     async fn check_volumes(&self) -> Result<(), Status> {
-        let volumes = self.persistent_volumes().await?;
+        let volumes = self.kubernetes.persistent_volumes(&self.driver_name).await?;
         let secrets = self.kubernetes.secrets().await?;
         for spec in &volumes {
             let (id, reference) = (text(&spec["csi"]["volumeHandle"]), &spec["csi"]["nodeStageSecretRef"]);

@@ -66,6 +66,12 @@ impl Mounts {
         self.busy.enter(&mount_point.to_string_lossy())
     }
 
+    /// Returns whether a volume is mounted at `point` without a reservation. It stays like that until it is unstaged.
+    pub(super) fn is_unreserved(&self, point: &Path) -> Result<bool, Status> {
+        let is_unreserved = |staged: Staged| staged.reservation.is_none();
+        Ok(binds::mounted_at(point)?.is_some() && self.records.load(point)?.is_some_and(is_unreserved))
+    }
+
     pub(super) async fn stage(&self, mut staged: Staged, key: &str) -> Result<(), Status> {
         let point = &staged.mount_point;
         let _turn = self.turn(point)?;

@@ -13,6 +13,7 @@ use super::service::Node;
 use super::takeover::{Takeover, TakeoverArguments};
 use crate::busy::Busy;
 use crate::grpc::Server;
+use crate::kubernetes::Kubernetes;
 use crate::reservation::Owner;
 use crate::status::{Code, Status, cannot};
 
@@ -36,6 +37,8 @@ pub(crate) struct NodeArguments {
     registry: Option<PathBuf>,
     #[command(flatten)]
     takeover: TakeoverArguments,
+    #[command(flatten)]
+    kubernetes: Kubernetes,
 }
 
 /// Serves at `socket` until a signal arrives, and then leaves the mounts with the keeper.
@@ -46,6 +49,7 @@ pub(crate) async fn run(driver_name: String, socket: PathBuf, arguments: NodeArg
         keeper,
         registry,
         takeover,
+        kubernetes,
     } = arguments;
     durable::create_dir(&state, 0o700).map_err(cannot("create", &state))?;
     let program = std::env::current_exe().map_err(|error| Code::Internal.because(error))?;
@@ -61,6 +65,7 @@ pub(crate) async fn run(driver_name: String, socket: PathBuf, arguments: NodeArg
         driver_name,
         socket,
         mounts,
+        kubernetes,
         busy: Busy::default(),
         measuring: Busy::default(),
     });

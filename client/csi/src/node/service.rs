@@ -10,9 +10,10 @@ use super::binds;
 use super::mounts::Mounts;
 use super::records::{Published, Staged, unless_missing};
 use crate::busy::Busy;
-use crate::capability::Access;
+use crate::capability::{Access, summarise};
 use crate::grpc::{Reply, Service, decode, encode};
 use crate::identity;
+use crate::kubernetes::{Kubernetes, elements, text};
 use crate::messages::{
     Capabilities, Id, KEY_ENTRY, NodeGetVolumeStatsResponse, NodePublishVolumeRequest, NodeStageVolumeRequest,
     PATH_ENTRY, PluginInfo, RegistrationStatus, VolumeAtPath, VolumeCondition, VolumeUsage,
@@ -29,6 +30,7 @@ pub(super) struct Node {
     pub(super) driver_name: String,
     pub(super) socket: PathBuf,
     pub(super) mounts: Mounts,
+    pub(super) kubernetes: Kubernetes,
     /// The paths at which volumes are being published or unpublished.
     pub(super) busy: Busy,
     /// The paths that are being measured. Otherwise the calls for one hung mount would use up all threads.
@@ -74,11 +76,15 @@ impl Service for Node {
 }
 
 impl Node {
-    async fn stage(&self, request: NodeStageVolumeRequest) -> Result<(), Status> {
+    async fn stage(&self, mut request: NodeStageVolumeRequest) -> Result<(), Status> {
         let invalid = |message: &str| Code::InvalidArgument.because(message);
         require("volume id", &request.volume_id)?;
         let mount_point = binds::mount_point("staging path", &request.staging_target_path)?;
         let access = Access::parse(request.volume_capability.as_ref())?;
+        if access.lacks_summary(&request.volume_context) && !self.mounts.is_unreserved(&mount_point)? {
+            let summary = Box::pin(self.access_summary(&request.volume_id)).await?;
+            request.volume_context.extend([summary]);
+        }
         let directory = request.volume_context.get(PATH_ENTRY);
         let directory =
             directory.ok_or_else(|| invalid("the volume names no directory; set `volumeAttributes.path`"))?;
@@ -97,6 +103,14 @@ impl Node {
             options: access.mount_options(&request.volume_context),
         };
         Box::pin(self.mounts.stage(staged, &key.to_text())).await
+    }
+
+    /// Looks up all access modes of the volume `id`, because the kubelet passes on only the first.
+    async fn access_summary(&self, id: &str) -> Result<(String, String), Status> {
+        let volumes = self.kubernetes.persistent_volumes(&self.driver_name).await?;
+        let specs = volumes.iter().filter(|spec| spec["csi"]["volumeHandle"] == id);
+        let modes = specs.flat_map(|spec| elements(&spec["accessModes"]).map(text));
+        Ok(summarise(&Vec::from_iter(modes)))
     }
 
     async fn publish(&self, request: NodePublishVolumeRequest) -> Result<(), Status> {

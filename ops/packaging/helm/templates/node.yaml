@@ -5,6 +5,22 @@
 {{- $plugin := printf "%s/plugins/%s" $kubelet $driver.name }}
 {{- /* /run is in memory, so the volumes' keys reach no disk, and their records end with the mounts at a reboot. */}}
 {{- $state := printf "{name: state, hostPath: {path: /run/gabion-csi/%s, type: DirectoryOrCreate}}" $driver.name }}
+apiVersion: v1
+kind: ServiceAccount
+metadata: {{- include "gabion.metadata" (list . "node") | nindent 2 }}
+---
+# The kubelet passes on only the first access mode of a volume, so the node service looks up the others.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: {{ $driver.name }}-node}
+rules: [{apiGroups: [""], resources: [persistentvolumes], verbs: [list]}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: {{ $driver.name }}-node}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $driver.name }}-node}
+subjects: [{kind: ServiceAccount, name: {{ .Release.Name }}-node, namespace: {{ .Release.Namespace | quote }}}]
+---
 apiVersion: apps/v1
 kind: DaemonSet
 metadata: {{- include "gabion.workloadMetadata" (list . "node") | nindent 2 }}
@@ -17,7 +33,7 @@ spec:
       labels: {{ include "gabion.labels" (list . "node") }}
     spec:
       {{- include "gabion.pod" (list . $driver.node "system-node-critical") | nindent 6 }}
-      automountServiceAccountToken: false
+      serviceAccountName: {{ .Release.Name }}-node
       # The kernel names the thread behind a request only if the mount can see it. Races and signals depend on that.
       hostPID: true
       # The mounts store their buffers first, and may have to wait for the cluster.
