@@ -18,6 +18,12 @@ impl Masters {
         sum: (u64, u32),
     ) -> Result<Option<String>, WireError> {
         let (server, _) = self.standing()?;
+        let row = self.chunk_row(chunk).await?;
+        Ok(row.and_then(|row| difference(&row, (server, replica), sum)))
+    }
+
+    /// Asks the leading master for the row of `chunk`; `None` if there is none.
+    pub(super) async fn chunk_row(&self, chunk: ChunkId) -> Result<Option<ChunkInfo>, WireError> {
         let (query, freshness) = (Query::Chunk { chunk }, Freshness::Linearizable);
         let (what, request) = (
             format!("look up chunk {chunk}"),
@@ -28,7 +34,7 @@ impl Masters {
             _ => None,
         };
         match self.ask_in_turn(&what, request, Some(ErrorCode::NotFound), pick).await {
-            Ok(row) => Ok(difference(&row, (server, replica), sum)),
+            Ok(row) => Ok(Some(row)),
             Err(error) if error.code == ErrorCode::NotFound => Ok(None),
             Err(error) => Err(error),
         }

@@ -58,6 +58,7 @@ impl Masters {
             let mut tasks = JoinSet::new();
             tasks.spawn(run_drop_orders(self.clone(), dropping, waiting));
             tasks.spawn(self.clone().run_rechecks());
+            tasks.spawn(self.clone().restore_lost_records());
             tasks.spawn(self.clone().store_tls_changes());
             tasks.spawn(log_outages(self.clone()));
             let mut was_displaced = false;

@@ -33,6 +33,7 @@ mod scrub;
 mod stripes;
 mod tls;
 mod traffic;
+mod unrecorded;
 mod wall_clock;
 
 pub use clock::StateClock;

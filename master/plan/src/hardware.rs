@@ -86,7 +86,9 @@ mod tests {
     #[test]
     fn machines_stand_in_for_racks_only_where_that_keeps_replicas_apart() {
         let racks = |servers: &[(&str, &str)]| {
-            let (hardware, rows) = cluster(&Vec::from_iter(servers.iter().map(|(rack, machine)| (*rack, *machine, 0))));
+            let (hardware, rows) = cluster(&Vec::from_iter(
+                servers.iter().map(|(rack, machine)| (*rack, *machine, 0)),
+            ));
             Vec::from_iter(hardware.racks(&rows).into_values()).join(" ")
         };
         assert_eq!(racks(&[("", "a"), ("", "a"), ("", "b"), ("", "")]), "a a b 4");

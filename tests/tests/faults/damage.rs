@@ -115,6 +115,28 @@ fn a_bit_in_a_data_file() {
     assert_served(&cluster, &others);
 }
 
+/// The cluster replaces the small chunks that were in the log, and the server finds its large ones again.
+#[test]
+fn a_disk_loses_its_index_and_its_log() {
+    let mut cluster = Cluster::plan().masters(1).start();
+    let mut files = Files::upload_in(&cluster, "1MiB", (1, 2 * MIB), 100);
+    let (chunks, single) = (files.chunks(&cluster), content::bytes(7, 2 * MIB + 77));
+    let upload = cluster.gabion().args(["upload", "--replicas", "1", "-", "/single"]);
+    cluster.placing_on(&[VICTIM], || upload.run_with(&single).ok());
+    files.0.push(("/single".to_owned(), single));
+    cluster.stop(VICTIM);
+    for name in ["index", "log"] {
+        std::fs::remove_dir_all(cluster.node(VICTIM).dir.join(name)).unwrap();
+    }
+    cluster.start(VICTIM);
+    until("every replica is back", DEADLINE, || {
+        (cluster.verify().arg("replicas").run().code() == 0).then_some(())
+    });
+    cluster.await_exact(&chunks, 3);
+    ["c1", "c3"].iter().for_each(|name| cluster.kill(name));
+    files.assert_right(&cluster);
+}
+
 /// A bit in one file after the other that is no chunk's: of each server another kind.
 #[test]
 fn a_bit_in_any_other_file() {

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `reread`, `verify` | reads a chunk from its disk and checks every block; does so in pieces, behind foreground work |
 //! | `files` | compares the files of a large disk with their records after the start |
+//! | `unrecorded` | gives a file its lost record back |
 //! | `scrub` | the progress of the scrub on one disk |
 //! | `inventory`, `disk_inventory` | digests of the replicas of a server and of one disk |
 //! | `listing` | lists all replicas page by page, for salvage |
@@ -14,4 +15,5 @@ pub(super) mod inventory;
 pub(super) mod listing;
 pub(super) mod reread;
 pub(super) mod scrub;
+mod unrecorded;
 pub(super) mod verify;

@@ -90,13 +90,20 @@ pub(crate) fn for_each_file(
     dir: &Path,
     mut see: impl FnMut(Option<ChunkId>, &Path) -> Result<(), DiskError>,
 ) -> Result<(), DiskError> {
-    for low in 0..=u8::MAX {
-        let sub = data_dir(dir, low);
-        for entry in std::fs::read_dir(&sub).map_err(|e| DiskError::io("list", &sub, e))? {
-            let path = entry.map_err(|e| DiskError::io("list", &sub, e))?.path();
-            let chunk = path.file_name().and_then(|name| name.to_str()?.parse::<ChunkId>().ok());
-            see(chunk.filter(|chunk| chunk.counter as u8 == low), &path)?;
-        }
+    (0..=u8::MAX).try_for_each(|low| for_each_file_in(dir, low, &mut see))
+}
+
+/// As [`for_each_file`], for the data directory `low`.
+pub(in crate::storage) fn for_each_file_in(
+    dir: &Path,
+    low: u8,
+    mut see: impl FnMut(Option<ChunkId>, &Path) -> Result<(), DiskError>,
+) -> Result<(), DiskError> {
+    let sub = data_dir(dir, low);
+    for entry in std::fs::read_dir(&sub).map_err(|e| DiskError::io("list", &sub, e))? {
+        let path = entry.map_err(|e| DiskError::io("list", &sub, e))?.path();
+        let chunk = path.file_name().and_then(|name| name.to_str()?.parse::<ChunkId>().ok());
+        see(chunk.filter(|chunk| chunk.counter as u8 == low), &path)?;
     }
     Ok(())
 }

@@ -10,6 +10,7 @@ use gabion_protocol::buffer::Pool;
 use gabion_protocol::limits::CHUNK_BYTES_DEFAULT;
 use gabion_protocol::{ChunkId, DiskId, StorageClass};
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use super::class::{self, Promises};
 use super::device::Device;
@@ -150,6 +151,7 @@ impl Claimed {
             chunks: AtomicU64::new(recovered.chunks),
             holdings,
             has_unchecked_files: recovered.has_unchecked_files.into(),
+            may_lack_records: Notify::new(),
             counters: DiskCounters::default(),
             speed: Speed::default(),
             unlinker: Unlinker::new(),
@@ -203,6 +205,8 @@ pub(crate) struct Disk {
     pub(crate) holdings: DiskInventory,
     /// Whether its files have not all been compared with their records since the start.
     pub(in crate::storage) has_unchecked_files: AtomicBool,
+    /// Notified when it may have files whose records are lost.
+    pub(crate) may_lack_records: Notify,
     /// The files of chunks that are being written or read.
     pub(in crate::storage) open_files: OpenFiles,
     pub(crate) pool: Pool,

@@ -155,6 +155,9 @@ impl Store {
 
     /// Logs and reports the damaged chunks that recovery has found on `disk`.
     fn record_recovery(&self, disk: &Disk, recovered: &Recovered) {
+        if recovered.has_unchecked_files || recovered.orphans + recovered.open > 0 {
+            disk.may_lack_records.notify_one();
+        }
         for (chunk, record, what) in &recovered.damaged {
             // The check after the start finds the replicas whose reports do not fit.
             disk.has_unchecked_files

@@ -23,6 +23,7 @@ use gabion_protocol::messages::master::{BucketPage, Damage, InventoryReport, Res
 use gabion_protocol::process::monotonic;
 
 use super::memory::inventories::tracker::Tracker;
+use super::memory::suspect_replicas::ORDERS_MAX;
 use crate::replica_digests::ServerSession;
 use crate::server::shared::{Master, batches, conflict, read_many};
 use gabion_plan::inventory::{Differences, compare};
@@ -193,9 +194,11 @@ impl Master {
             log_differences(server, proven, complete);
         }
         self.adopt_replicas(server, proven, term).await?;
-        // After a restore there may be millions of missing replicas, and a server re-checks only a few dozen a second.
+        // A restore or the loss of an index can leave millions of missing replicas, and a server re-checks only a few dozen a second.
+        let expected = self.memory.replica_digests.expected_replicas(server).unwrap_or(0);
+        let lacks_many = expected.saturating_sub(replicas) > ORDERS_MAX as u64;
         let (needs_check, keep_ms) = (
-            complete && !is_restored,
+            complete && !is_restored && !lacks_many,
             self.settings().inventory.keep_unknown.millis(),
         );
         let what = match complete {

@@ -120,7 +120,9 @@ pub use servers::classes::{
     ClassReport, ClassSpace, SpaceByClass, SsdPage, StorageAnswer, StorageCall, StorageDirectory, StorageRequest,
     StorageUsage,
 };
-pub use servers::disk::{DiskInfo, DiskOrder, DiskReport, DiskSpeed, DiskSpeedReport, DiskState, HardwareReport, ServerDisks};
+pub use servers::disk::{
+    DiskInfo, DiskOrder, DiskReport, DiskSpeed, DiskSpeedReport, DiskState, HardwareReport, ServerDisks,
+};
 pub use servers::erasure::{
     DirectoryPolicy, EncodeOrder, ErasureAnswer, ErasurePolicy, ErasureRequest, ErasureSavings, ErasureUsage,
     FoundShard, FoundStripe, LostStripe, SHARD_GENERATION, ShardInfo, StripeInfo, StripeState,
