@@ -356,6 +356,10 @@ impl Disk {
     pub(in crate::storage) fn check_presence(&self) {
         if let Some(why) = self.presence.lock().loss() {
             self.fail(&why);
+        } else if !self.is_failing()
+            && let Ok(Err(error)) = self.index().map(|index| index.check_segments())
+        {
+            self.record_write_error(&error);
         }
     }
 

@@ -74,6 +74,20 @@ mod tests {
     use crate::storage::testing::{new, open, packet};
 
     #[tokio::test]
+    async fn a_disk_whose_log_segment_is_deleted_gives_its_replicas_away() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = open(&[dir.path()]);
+        store.put_small(new(1, 1), packet(1, 100)).await.unwrap();
+        fs::remove_file(dir.path().join("log/00000001")).unwrap();
+        store.disks()[0].check_presence();
+        assert_eq!(store.disk_infos()[0].state, DiskState::Failing);
+        let (leaving, _) = store.leaving(None, 10).await.unwrap();
+        let (chunk, replica) = leaving[0];
+        store.read(chunk, replica, 0, 100).await.unwrap();
+        assert!(store.put_small(new(2, 2), packet(2, 100)).await.is_err());
+    }
+
+    #[tokio::test]
     async fn a_disk_whose_directories_are_gone_is_out_of_service() {
         let mishaps: [fn(&Path); 6] = [
             |dir| fs::remove_dir_all(dir).unwrap(),

@@ -149,6 +149,12 @@ impl Index {
         self.shared.log.damage()
     }
 
+    /// Checks that nobody has deleted a segment of the log that is in use.
+    pub(super) fn check_segments(&self) -> Result<(), DiskError> {
+        let deleted = self.shared.log.deleted_segment();
+        deleted.map_or(Ok(()), |path| Err(DiskError::io("find", &path, rustix::io::Errno::NOENT)))
+    }
+
     /// Returns the bytes of the log that garbage collection can free.
     pub(crate) fn garbage(&self) -> u64 {
         self.shared.log.garbage()

@@ -332,6 +332,15 @@ impl Log {
         Ok(Some(file))
     }
 
+    /// Returns the path of an open segment whose file somebody else has deleted. It can still be read, but only until a restart.
+    pub(crate) fn deleted_segment(&self) -> Option<PathBuf> {
+        let open = self.files.lock().open.clone();
+        let is_deleted = |file: &File| file.metadata().is_ok_and(|meta| meta.nlink() == 0);
+        // The log itself forgets a segment before it deletes the file.
+        let deleted = open.iter().find(|(number, file)| is_deleted(file) && self.exists(**number));
+        deleted.map(|(number, _)| self.path(*number))
+    }
+
     /// Returns the numbers of the segments from `number` on.
     pub(super) fn from(&self, number: u32) -> Vec<u32> {
         let files = self.files.lock();
