@@ -290,7 +290,11 @@ fn plan(config: &Config, source: &Source, aside: &str) -> String {
         .and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
     let time = time.map_or_else(
         || "an unknown time".to_owned(),
-        |time| time.to_zoned(jiff::tz::TimeZone::system()).strftime("%F %T%:z").to_string(),
+        |time| {
+            time.to_zoned(jiff::tz::TimeZone::system())
+                .strftime("%F %T%:z")
+                .to_string()
+        },
     );
     let mut lines = match &source.kind {
         Kind::Backup { number, manifest, .. } => vec![

@@ -152,7 +152,9 @@ impl Index {
     /// Checks that nobody has deleted a segment of the log that is in use.
     pub(super) fn check_segments(&self) -> Result<(), DiskError> {
         let deleted = self.shared.log.deleted_segment();
-        deleted.map_or(Ok(()), |path| Err(DiskError::io("find", &path, rustix::io::Errno::NOENT)))
+        deleted.map_or(Ok(()), |path| {
+            Err(DiskError::io("find", &path, rustix::io::Errno::NOENT))
+        })
     }
 
     /// Returns the bytes of the log that garbage collection can free.

@@ -337,7 +337,9 @@ impl Log {
         let open = self.files.lock().open.clone();
         let is_deleted = |file: &File| file.metadata().is_ok_and(|meta| meta.nlink() == 0);
         // The log itself forgets a segment before it deletes the file.
-        let deleted = open.iter().find(|(number, file)| is_deleted(file) && self.exists(**number));
+        let deleted = open
+            .iter()
+            .find(|(number, file)| is_deleted(file) && self.exists(**number));
         deleted.map(|(number, _)| self.path(*number))
     }
 
