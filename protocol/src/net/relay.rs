@@ -63,7 +63,8 @@ impl RelayRequest {
     /// # Errors
     /// [`ErrorCode::Unreachable`] if the leader cannot be reached. It is no error if the relay fails later.
     pub async fn forward(mut self, leader: &str) -> Result<(), WireError> {
-        let failed = |why: &str| WireError::new(ErrorCode::Unreachable, format!("cannot relay to {leader}: {why}"));
+        let failed =
+            |why: &str| WireError::new(ErrorCode::Unreachable, why).in_step(format!("cannot relay to {leader}"));
         let deadline = Duration::from_millis(HANDSHAKE_MS_MAX);
         let opening = Box::pin(async {
             let (socket, _) = first::connect(leader, Role::Master, false, deadline, None).await?;
