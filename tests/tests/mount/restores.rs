@@ -179,7 +179,7 @@ fn a_private_directory_closes_a_file_only_if_that_has_moved_there() {
         // The file that has replaced it becomes private after its directory has had many paths.
         "for last in 5 9; do mkdir $last-0; echo old > $last-0/g; echo new > new; mv new $last-0/g
             for n in $(seq $last); do mv $last-$((n - 1)) $last-$n; done
-            mv $last-$last/g private; gabion trash restore -p /$top/$last-0/g; is_closed $last-0/g
+            mv $last-$last/g private; mkdir $last-0; gabion trash restore /$top/$last-0/g; is_closed $last-0/g
         done",
     ];
     for (top, script) in scripts.into_iter().enumerate() {
