@@ -91,7 +91,8 @@ fn restoring_a_snapshot_costs_as_much_in_a_large_tree_as_in_a_small_one() {
             drop(gabion(&format!("snapshot restore --delete {top}@s")))
         });
         assert_eq!(gabion(&format!("cat {top}/0/below/changed")), "old");
-        assert_eq!(cluster.names(top).len(), directories);
+        let removed = cluster.gabion().args(["stat", &format!("{top}/new")]);
+        removed.run().fails(3, &["new"]);
         assert_eq!(cluster.names(&format!("{top}/1")), ["below"]);
         requests
     });

@@ -66,12 +66,18 @@ fn write(offset: u64, bytes: &[u8]) -> impl FnOnce(&mut World) {
 /// Writes a byte with an extent of its own at each of `offsets`.
 fn scatter(offsets: impl Iterator<Item = usize>) -> impl FnOnce(&mut World) {
     move |world| {
-        put(world, "/out/bytes", b"x");
-        let bytes = world.inode_at("/out/bytes");
-        for offset in offsets {
-            world.edit_at("/m/f", share(bytes, 0, offset as u64, 1)).unwrap();
+        for offsets in Vec::from_iter(offsets).chunks(WRITE_RANGES_MAX) {
+            let EditAction::Write(mut write) = world.write(0, &vec![b'x'; offsets.len()]) else {
+                unreachable!()
+            };
+            let range = |offset: &usize| ChangedRange {
+                offset: *offset as u64,
+                length: 1,
+                crc: Some(crc(b"x")),
+            };
+            write.ranges = offsets.iter().map(range).collect();
+            world.edit_at("/m/f", EditAction::Write(write)).unwrap();
         }
-        world.run(remove("/out/bytes", false)).unwrap();
     }
 }
 
