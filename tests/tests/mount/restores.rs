@@ -126,11 +126,12 @@ fn entries_without_versions_come_back_under_their_old_paths() {
         "mv a 0; for n in {0..8}; do mv $n $((n + 1)); done",
         "mv a/pipe pipe; mv a/sub/deep a/other; mv a/sub b; mkdir b/new; gabion rm -r /v/$top/b",
         "mv a b; mkdir a a/sub; rmdir b/sub/deep; mv b/pipe a/pipe",
+        "mv a b; mv c a; mv b c",
         "cd ..; mv $top moved-$top",
     ];
     for (top, change) in changes.into_iter().enumerate() {
         run(&format!(
-            r#"top={top}; mkdir -p v/$top/a/sub/deep; cd v/$top; mkfifo a/pipe; ln -s sub a/link
+            r#"top={top}; mkdir -p v/$top/a/sub/deep v/$top/c/other; cd v/$top; mkfifo a/pipe; ln -s sub a/link
             was=$(state /v/$top); at=$(now); {change}; cd $M
             gabion versions restore /v/$top --at $at --to /copy-$top; [ "$(state /copy-$top)" = "$was" ]
             gabion versions restore /v/$top --at $at --delete; [ "$(state /v/$top)" = "$was" ]

@@ -266,19 +266,21 @@ pub(crate) fn bequeath(
 
 /// Returns the path that `ino` had before each rename that `is_later`, whether of itself or of a directory between it and `top`, which
 /// counts with the given path. Also returns the revision of the last other rename on that way. Returns `None` if the path is not known.
+///
+/// `is_later` also gets the revision at which the way below the renamed directory was created, or 0.
 pub(crate) fn path_before(
     rows: &dyn Rows,
     mut ino: Ino,
     (top, top_path): (Ino, FsPath),
-    is_later: impl Fn(&FormerPlace) -> bool,
+    is_later: impl Fn(&FormerPlace, u64) -> bool,
 ) -> Result<Option<(FsPath, Option<u64>)>, RowsError> {
     let join = |top: FsPath, below: &[String]| below.iter().rev().try_fold(top, |path, name| path.join(name)).ok();
     // The recorded path of a rename stands in for directories that are gone.
-    let (mut names, mut recorded, mut renamed) = (Vec::new(), None, None);
+    let (mut names, mut recorded, mut renamed, mut created) = (Vec::new(), None, None, 0);
     while ino != top && ino != Ino::ROOT {
         let inode = key::get(rows, &InodeKey(ino))?.filter(|_| names.len() < DEPTH_MAX);
         let places = inode.as_ref().map_or(&[][..], Inode::former_names);
-        let (earlier, later) = places.split_at(places.iter().take_while(|former| !is_later(former)).count());
+        let (earlier, later) = places.split_at(places.iter().take_while(|former| !is_later(former, created)).count());
         renamed = renamed.max(earlier.last().map(|former| former.until));
         let place = match later.first() {
             Some(former) if former.directory == Parent::NOWHERE => return Ok(None),
@@ -291,6 +293,12 @@ pub(crate) fn path_before(
         let Some((directory, name)) = place else {
             return Ok(recorded.map(|path| (path, renamed)));
         };
+        if let Some(inode) = inode.as_ref().filter(|inode| inode.has_name() && places.is_empty())
+            && inode.born.is_some()
+            && inode.born == inode.placed
+        {
+            created = created.max(inode.parent.since.0);
+        }
         names.push(name.to_owned());
         ino = directory;
     }
@@ -302,7 +310,7 @@ pub(crate) fn path_before(
 pub(crate) fn paths_of(rows: &dyn Rows, directory: Ino, name: &str) -> Result<Vec<FormerName>, RowsError> {
     let (mut paths, mut next) = (Vec::new(), Some(u64::MAX));
     while let Some(until) = next.filter(|_| paths.len() < PATHS_MAX)
-        && let Some((above, renamed)) = path_before(rows, directory, (Ino::ROOT, FsPath::root()), |former| {
+        && let Some((above, renamed)) = path_before(rows, directory, (Ino::ROOT, FsPath::root()), |former, _| {
             former.until >= until
         })?
         && let Ok(path) = above.join(name)

@@ -418,7 +418,10 @@ impl Search<'_> {
         if let Some(inode) = inode
             && inodes::reach(rows, ino)? == Reach::Inside
         {
-            let then = trail::path_before(rows, ino, top, |former| former.until_ms > at_ms)?;
+            // A restore creates an entry that counts as old, and puts it at its old path. Earlier renames above it do not concern it.
+            let then = trail::path_before(rows, ino, top, |former, created| {
+                former.until_ms > at_ms && former.until >= created
+            })?;
             // The renames of a hard link do not say which of its names they concern.
             self.page.path_then = match then.filter(|_| !inode.posix.was_linked) {
                 Some((path, _)) if paths::allows(rows, Need::READ, &path) => PathThen::Known(path, inode.created_ms()),
