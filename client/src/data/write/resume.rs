@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use gabion_protocol::FsPath;
 use gabion_protocol::checksum::RunningCrc;
+use gabion_protocol::limits::PACKET_BYTES;
 use gabion_protocol::messages::master::Entry;
 
 use super::file_writer::{FileWriter, cannot_write};
@@ -142,8 +143,10 @@ pub(crate) async fn begins_with(file: &Arc<File>, reader: FileReader, length: u6
     let reader = reader.without_disk_cache();
     for offset in (0..length).step_by(COMPARED_BYTES as usize) {
         let stored = reader.read_at(offset, COMPARED_BYTES.min(length - offset)).await?;
-        if read_packet(Arc::clone(file), offset, stored.len()).await?.bytes != stored {
-            return Ok(false);
+        for (packet, at) in stored.chunks(PACKET_BYTES).zip((offset..).step_by(PACKET_BYTES)) {
+            if read_packet(Arc::clone(file), at, packet.len()).await?.bytes != *packet {
+                return Ok(false);
+            }
         }
     }
     Ok(true)
