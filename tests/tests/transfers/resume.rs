@@ -252,8 +252,9 @@ fn an_equal_crc_does_not_resume_the_upload_of_another_file() {
     for (to, filler) in [("/rewritten", 1), ("/other", 2)] {
         write(1);
         let before = sent(&cluster);
+        // Several packets are stored, and have to be compared.
         kill_midway(upload(&cluster, &local, to), || {
-            sent(&cluster) > before + STREAMS * CHUNK
+            sent(&cluster) > before + (STREAMS + 2) * CHUNK
         });
         write(filler);
         let outcome = upload(&cluster, &local, to).run().ok();
