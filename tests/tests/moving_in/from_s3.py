@@ -361,7 +361,7 @@ def changes_here():
     source = stores.minio()
 
     # What was renamed or copied in Gabion is not the import's, although it still has the import's attributes.
-    for bucket in "moved", "moved-versions":
+    for bucket, code in ("moved", 8), ("moved-versions", 0):
         source.create_bucket(Bucket=bucket)
         if bucket == "moved-versions":
             set_versioning(source, bucket, "Enabled")
@@ -371,7 +371,7 @@ def changes_here():
         for command, old, new in ("mv", "a", "new"), ("mv --force", "b", "c"), ("mv", "dir", "other"), ("cp", "e", "f"):
             paths = [f"/s3/{bucket}/{name}" for name in (old, new)]
             subprocess.check_call([os.environ["GABION"], *command.split(), *paths])
-        assert run(bucket, "--apply", "--delete", code=8)[0]["deleted"] == 0
+        assert run(bucket, "--apply", "--delete", code=code)[0]["deleted"] == 0
         assert [read(bucket, key) for key in ("new", "c", "other/d", "f")] == [b"a", b"b", b"dir/d", b"e"]
 
     def set_default(store, days):

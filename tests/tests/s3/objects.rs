@@ -425,7 +425,7 @@ fn a_new_bucket_is_closed_to_the_users_of_mounts_unless_a_default_acl_opens_it()
     let (name, value) = (DEFAULT_ACL.to_owned(), "user::rwx,group::r-x,other::---".into());
     let mut update = AttributeUpdate::default();
     update.changes.push(AttributeChange::Set { name, value });
-    super::Attributes::new(&cluster).update("/s3", update);
+    Attributes::new(&cluster).update("/s3", update);
     s3.create_bucket("shared");
     assert_eq!(mode("/s3/shared"), 0o750);
 }
