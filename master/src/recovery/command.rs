@@ -291,7 +291,7 @@ fn plan(config: &Config, source: &Source, aside: &str) -> String {
     let time = time.map_or_else(
         || "an unknown time".to_owned(),
         |time| {
-            time.to_zoned(jiff::tz::TimeZone::system())
+            time.to_zoned_datetime(jiff::tz::TimeZone::system())
                 .strftime("%F %T%:z")
                 .to_string()
         },
