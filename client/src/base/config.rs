@@ -241,7 +241,6 @@ impl Config {
 
     /// Sets [`Self::is_recovery_tool`].
     #[must_use]
-    #[doc(hidden)]
     pub fn for_recovery_tool(mut self) -> Self {
         self.is_recovery_tool = true;
         self

@@ -102,18 +102,10 @@ fn setuid_passes_neither_to_another_owner_nor_to_other_content() {
 }
 
 #[test]
-fn new_files_and_copies_are_safe_before_the_upgrade_is_finished() {
+fn new_files_follow_the_umask_before_the_upgrade_is_finished() {
     let cluster = Cluster::plan().masters(1).previous_level().start();
-    let refusals = shell(
-        &cluster,
-        "echo x > f; gabion upload f /open; gabion upload f /program; gabion chmod 6755 /program; gabion cp /program /plain
-        gabion upload f /replaced; gabion chmod 600 /replaced; gabion cp --force /program /replaced
-        umask 077; gabion touch /touched; gabion cp /open /copy; gabion concat /open /open /joined; gabion mkdir /d
-        gabion cp --force /open /open || echo $?; gabion cp /d /e 2>&1 | grep -c 'cp -r' || true",
-    );
-    assert_eq!(refusals, "4\n1\n");
-    assert_modes(&cluster, 0o600, "/touched /copy /joined /replaced");
-    assert_modes(&cluster, 0o755, "/plain");
+    shell(&cluster, "umask 077; gabion touch /touched; echo x | gabion upload - /piped");
+    assert_modes(&cluster, 0o600, "/touched /piped");
 }
 
 #[test]

@@ -115,8 +115,7 @@ impl Client {
             [source] => format!("cannot copy {source} to {to}"),
             _ => format!("cannot concatenate files into {to}"),
         };
-        self.state.masters.session().await.context(what)?;
-        let refused = match fits_one_step(sources) && !self.must_choose_mode(sources, to).await {
+        let refused = match fits_one_step(sources) {
             false => None,
             true => {
                 let action = EditAction::Copy {
@@ -159,17 +158,6 @@ impl Client {
         self.copy_in_steps(sources, &originals, None, to, options, change)
             .await
             .context(what)
-    }
-
-    /// Returns whether the copy needs an upload to state its mode. In a single step, masters at level 5 ignore the umask, and give a
-    /// replaced file the mode of the source. That step still serves to refuse a directory, or a copy of a file onto itself.
-    async fn must_choose_mode(&self, sources: &[FsPath], to: &FsPath) -> bool {
-        let Some(first) = sources.first().filter(|_| !self.is_upgraded() && !is_verbatim()) else {
-            return false;
-        };
-        let (first, target) = Box::pin(async { tokio::join!(self.resolve(first), self.resolve(to)) }).await;
-        let is_itself = |path: FsPath| sources.len() == 1 && target.is_ok_and(|(target, _)| target == path);
-        first.is_ok_and(|(path, entry)| entry.is_file() && !is_itself(path))
     }
 
     /// Copies through an upload. `version` is the one that a single source must have.
