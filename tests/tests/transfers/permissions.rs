@@ -104,7 +104,10 @@ fn setuid_passes_neither_to_another_owner_nor_to_other_content() {
 #[test]
 fn new_files_follow_the_umask_before_the_upgrade_is_finished() {
     let cluster = Cluster::plan().masters(1).previous_level().start();
-    shell(&cluster, "umask 077; gabion touch /touched; echo x | gabion upload - /piped");
+    shell(
+        &cluster,
+        "umask 077; gabion touch /touched; echo x | gabion upload - /piped",
+    );
     assert_modes(&cluster, 0o600, "/touched /piped");
 }
 

@@ -4,7 +4,7 @@
 //! One command copies a limited number of extents. For more, the client opens an upload, to which each command appends
 //! a part. The first part adds a snapshot reference for the whole namespace, as a snapshot of the root would, and all
 //! parts are copied as of its revision. So clients that write, rename or remove files meanwhile change nothing of the
-//! copy, and are not hindered.
+//! copy, and are not hindered. A copy that names the version of its source from the start needs no such reference.
 //!
 //! Invariants: each extent that is copied adds one reference to its chunk; a copy appears complete, in one entry, and
 //! shows its sources as of one revision; the snapshot reference is removed with its upload.
@@ -180,16 +180,20 @@ pub(crate) fn copy_range(
     targets::publish_file(tx, to, &options, ino, content, wall_ms)
 }
 
-/// Returns the revision as of which all parts of an upload are copied. The first part adds a snapshot reference for it.
-fn moment(tx: &mut Tx<'_>, upload: Ino) -> Result<Revision, ApplyError> {
+/// Returns the revision as of which all parts of an upload are copied. The first part adds a snapshot reference for it, which
+/// recalls every delegation. Parts that name their `version` can do without that, and are copied from the live file.
+fn moment(tx: &mut Tx<'_>, upload: Ino, version: Option<FileVersion>) -> Result<Option<Revision>, ApplyError> {
     let row = FileCopyKey(upload);
     if let Some(copy) = tx.get(&row)? {
-        return Ok(copy.moment);
+        return Ok(Some(copy.moment));
+    }
+    if version.is_some() && tx.is_upgraded() {
+        return Ok(None);
     }
     room::require_for_copy(tx)?;
     let SnapshotRef { moment, .. } = pins::add(tx, Ino::ROOT, None, Origin::Copy)?;
     tx.put(&row, &FileCopy { moment });
-    Ok(moment)
+    Ok(Some(moment))
 }
 
 /// Removes the snapshot reference of an upload that gets no more parts.
@@ -227,13 +231,14 @@ pub(crate) fn add_part(
     version: Option<FileVersion>,
 ) -> Result<Outcome, ApplyError> {
     let (inode, mut upload) = owner.claim(tx)?;
-    let moment = moment(tx, owner.upload)?;
-    let source = source(tx.rows(), path, Some(moment))?;
+    let moment = moment(tx, owner.upload, version)?;
+    let source = source(tx.rows(), path, moment)?;
     let found = FileVersion {
         ino: source.ino,
         generation: source.inode.generation,
     };
-    if version.is_some_and(|version| version != found) || !may_read_past(tx, path, moment, found)? {
+    let may_read = moment.map_or(Ok(true), |moment| may_read_past(tx, path, moment, found))?;
+    if version.is_some_and(|version| version != found) || !may_read {
         return Err(Refusal::SourceChanged { path: path.clone() }.into());
     }
     source.fits(&upload.content, path)?;

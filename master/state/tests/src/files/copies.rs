@@ -4,7 +4,7 @@ use gabion_protocol::limits::{BATCH_ROWS_MAX, COPY_EXTENTS_MAX};
 use gabion_protocol::messages::master::{Change, CopyFiles, FileChange, FileVersion};
 
 use crate::*;
-use gabion_state::key::{ChunkKey, Key, Kind};
+use gabion_state::key::{self, ChunkKey, Key, Kind};
 
 fn copy(sources: &[&str], to: &str) -> ClientCommand {
     ClientCommand::Copy(CopyFiles {
@@ -81,6 +81,36 @@ fn a_file_of_many_extents_is_copied_in_steps_as_it_was() {
         (copied.length, copied.crc, copied.children),
         (original.length, original.crc, COPY_EXTENTS_MAX as u64)
     );
+    machine.check();
+}
+
+/// A snapshot reference for the root would recall the delegations of all mounts.
+#[test]
+fn a_copy_of_one_version_pins_nothing_and_notices_a_replacement() {
+    let mut machine = Machine::new();
+    let mut client = Client::new(&machine, 1);
+    grow(&mut machine, &mut client, BATCH_ROWS_MAX + 500);
+    let ino = read::stat(&machine.rows, &path("/f")).unwrap().ino;
+    let generation = key::require(&machine.rows, &key::InodeKey(ino)).unwrap().generation;
+    let upload = client.open(&mut machine, "/copy", 0);
+    let part = |offset| ClientCommand::CopyExtents {
+        upload: upload.ino,
+        generation: upload.generation,
+        source: path("/f"),
+        offset,
+        version: Some(FileVersion { ino, generation }),
+    };
+    let Ok(Outcome::Copied { next, more: true, .. }) = client.run(&mut machine, part(0)) else {
+        panic!("the first part is refused, or is the only one");
+    };
+    assert!(
+        key::get(&machine.rows, &key::FileCopyKey(upload.ino))
+            .unwrap()
+            .is_none()
+    );
+    client.put(&mut machine, "/new", 1);
+    client.run(&mut machine, rename("/new", "/f", true)).unwrap();
+    assert_eq!(client.refused(&mut machine, part(next)), ErrorCode::Conflict);
     machine.check();
 }
 
