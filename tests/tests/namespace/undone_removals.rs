@@ -51,6 +51,34 @@ fn a_directory_comes_back_with_the_files_that_the_same_log_entry_has_removed() {
 }
 
 #[test]
+fn a_linked_file_gets_its_content_back_although_its_quota_is_full() {
+    let cluster = Cluster::plan().masters(1).start();
+    put(&cluster, "/q/a", "first");
+    cluster.runtime().block_on(Box::pin(async {
+        let (client, path) = (connect(&cluster.access()).await, fs_path("/q/b"));
+        let file = client.stat(&fs_path("/q/a")).await.unwrap().ino;
+        let edit = Edit {
+            base: Ino::ROOT,
+            path,
+            action: EditAction::HardLink { file },
+            options: ChangeOptions::default(),
+        };
+        let times = MutationTimes {
+            now: FileTime::new(1, 0),
+            modified: None,
+            accessed: None,
+        };
+        client.mutate(vec![Mutation { edit, times }]).await.unwrap();
+    }));
+    gabion(&cluster, "truncate 0 /q/a");
+    gabion(&cluster, "truncate 5 /q/a");
+    gabion(&cluster, "quota set /q --bytes 5");
+    gabion(&cluster, "trash restore /q/a");
+    assert_eq!(gabion(&cluster, "cat /q/a /q/b"), "firstfirst");
+    cluster.assert_clean();
+}
+
+#[test]
 fn a_removal_is_found_under_the_new_name_of_its_directory() {
     let cluster = Cluster::plan().masters(1).start();
     put(&cluster, "/site/f", "ancient");

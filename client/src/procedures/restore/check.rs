@@ -141,13 +141,12 @@ async fn check_room(
                 count(from, false, weight(moved, true));
                 count(&step.path, true, weight(moved, true));
             }
-            // The bytes of a file count until it loses its last name.
-            (Act::Remove | Act::Copy, Some(present), _) => {
-                count(
-                    &step.path,
-                    false,
-                    weight(present, names.remove(&present.entry.ino) >= Some(links(present))),
-                );
+            // The bytes of a file count until it loses its last name, or gets its former content back.
+            (Act::Remove | Act::Copy, Some(present), origin) => {
+                let ino = present.entry.ino;
+                let is_refilled = matches!(origin, Origin::Trash(_, Some(original)) if original.ino == ino);
+                let loses_all_names = names.remove(&ino) >= Some(links(present));
+                count(&step.path, false, weight(present, is_refilled || loses_all_names));
             }
             (Act::Change, ..) => count(&step.path, true, [0, 0]),
             _ => {}
