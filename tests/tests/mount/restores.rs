@@ -76,6 +76,13 @@ fn a_tree_comes_back_as_it_was() {
         // A file that was truncated and then renamed
         r#"echo old > first; echo new > first; mv first second; quiet trash restore /second
         [ $(cat second) = old ]; [ ! -e first ]"#,
+        // Files that were saved again, were then closed, and have left their paths
+        r#"mkdir c; cd c; for file in moved removed truncated; do echo old > $file; done; at=$(now)
+        sed -i s/old/new/ moved removed; echo new > truncated; chmod 600 moved removed truncated
+        mv moved other; rm removed; gabion rm --now /c/truncated
+        gabion trash restore -r /c --at $at; gabion trash restore /c/moved; gabion trash restore /c/truncated
+        [ "$(cat moved removed truncated | xargs)" = 'old old old' ]
+        [ "$(stat -c %a moved removed truncated | xargs)" = '600 600 600' ]"#,
         // A replacement without an owner, and a private file without one
         r#"echo old > k; chown 54321 k; echo new | gabion upload - /l; gabion mv -f /l /k
         fails 'to none' gabion trash restore /k; gabion trash restore --keep-owner /k

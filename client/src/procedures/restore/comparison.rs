@@ -71,17 +71,20 @@ pub(super) struct Old {
     pub(super) origin: Origin,
     /// Whether it is only needed to hold other entries. An existing directory then stays as it is.
     pub(super) is_parent: bool,
+    /// Whether it is in the trash because other content has taken its place.
+    pub(super) was_replaced: bool,
     /// The inode as it is now, wherever that is.
     pub(super) last: Option<Box<Metadata>>,
 }
 
 impl Old {
     pub(super) fn new(found: Metadata, origin: Origin) -> Self {
-        let (is_parent, last) = (false, None);
+        let (is_parent, was_replaced, last) = (false, false, None);
         Self {
             found,
             origin,
             is_parent,
+            was_replaced,
             last,
         }
     }

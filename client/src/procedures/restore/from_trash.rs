@@ -432,8 +432,10 @@ impl Comparison<'_> {
         let mut found = self.inode(entry.id.ino).await?;
         // Earlier releases did not record the directories above an entry.
         found.past.take_if(|_| entry.origin.is_none());
+        let was_replaced = !was_removed(&entry);
         let origin = Origin::Trash(reference, entry.origin.and_then(|origin| origin.original));
-        Ok(Old::new(found, origin))
+        let old = Old::new(found, origin);
+        Ok(Old { was_replaced, ..old })
     }
 
     async fn describe_removals(&self, removals: Vec<Removal>) -> Result<BTreeMap<FsPath, Option<Old>>, Error> {

@@ -56,11 +56,16 @@ impl<'a> Narrowing<'a> {
         };
         let is_other = |found: &Metadata| found.entry.ino != old.found.entry.ino && !pair.is_same;
         let mut sides = vec![relaxed(last, pair.present.as_ref().is_some_and(is_other))];
-        if matches!(old.origin, Origin::Stored(_)) {
+        let is_stored = matches!(old.origin, Origin::Stored(_));
+        if is_stored {
             // The inode may have been closed under another name, and so may the files that have its other names now.
             let names = self.names.get(&old.found.entry.ino).into_iter().flatten().copied();
             let others = old.last.as_deref().into_iter().chain(names);
             sides.extend(others.map(|found| relaxed(Permissions::of(found), is_other(found))));
+        }
+        // The last permissions of a replaced file are those of the files that have followed it, wherever they are now.
+        let has_successors = old.was_replaced && kind == NewEntry::File && pair.present.is_none();
+        if is_stored || has_successors {
             // A file that already has the old content reveals nothing new.
             let past = old
                 .found
@@ -68,7 +73,7 @@ impl<'a> Narrowing<'a> {
                 .iter()
                 .filter(|_| !pair.is_same || kind == NewEntry::Directory);
             for guard in past.flat_map(|past| &past.entries) {
-                let mut last = relaxed(guard.permissions(), pair.present.is_some());
+                let mut last = relaxed(guard.permissions(), pair.present.is_some() || has_successors);
                 (last.default_acl, last.windows_acl) = (sides[0].default_acl.clone(), sides[0].windows_acl.clone());
                 sides.push(last);
             }

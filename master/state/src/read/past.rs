@@ -227,6 +227,12 @@ impl Sides {
                 self.now.push((Parent::NOWHERE, Guard { mode, ..only_owner }));
                 break;
             };
+            // A truncated file follows its own copy. Once it is deleted, only this record has its last permissions.
+            if place.at.is_none() && place.ino != subject {
+                let own = holders.iter().filter(|holder| holder.ino == subject);
+                let states = own.filter_map(|holder| holder.removed.as_ref());
+                self.entries.extend(states.map(|state| state.guard.clone()));
+            }
             for LastHolder { ino, removed } in holders.into_iter().filter(|holder| seen.insert(holder.ino)) {
                 let inode = lookup::inode_by_number(rows, ino)?;
                 let is_kept = inode.as_ref().is_some_and(|inode| !is_live(inode));
