@@ -151,7 +151,13 @@ fn entries_without_versions_come_back_under_their_old_paths() {
         mkdir new; mv 9 new; was=$(state /v/lost)
         gabion versions restore /v/lost --at $at --delete 2>&1 | grep 'is not known'; [ "$(state /v/lost)" = "$was" ]"#,
     );
-    // So does a file whose version may have expired.
+    // A special file that has forgotten its path does not take that of a directory with files.
+    run(
+        r#"mkdir -p v/taken/a; cd v/taken; echo data > a/f; mkfifo pipe; ln pipe link; at=$(now)
+        mv a b; mv pipe a; rm a; rm -r b
+        gabion versions restore /v/taken --at $at --delete; [ $(cat a/f) = data ]"#,
+    );
+    // A file whose version may have expired stays.
     run(
         r#"mkdir v/expired; echo old > v/expired/f; at=$(now); echo new | gabion upload -f - /v/expired/f
         gabion versions expire /v --after 1s

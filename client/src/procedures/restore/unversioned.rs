@@ -58,7 +58,10 @@ impl Comparison<'_> {
                 }
                 PathThen::Absent => continue,
             };
-            if !self.source.holds(&then) || matches!(state.get(&then), Some(Some(_))) || !taken.insert(then.clone()) {
+            // A guessed path must not displace a version, or a directory that holds one.
+            let is_displacing =
+                matches!(state.get(&then), Some(Some(_))) || !old.found.entry.is_directory() && needed.contains(&then);
+            if !self.source.holds(&then) || is_displacing || !taken.insert(then.clone()) {
                 continue;
             }
             needed.extend(above(&then));
