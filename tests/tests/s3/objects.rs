@@ -373,6 +373,13 @@ fn an_append_ends_the_encoding_and_the_public_access_during_an_upgrade_too() {
     copy(&s3, "data/k", "/data/copy").ok();
     assert_eq!(get(&s3, "/data/copy").header("content-encoding"), "");
     append();
+    // A copy onto the same key keeps the file, and publishes its present content.
+    copy(&s3, "data/k", "/data/k")
+        .header("x-amz-metadata-directive", "REPLACE")
+        .header("x-amz-acl", "public-read")
+        .ok();
+    anonymous().ok();
+    append();
     finish_upgrade(&cluster);
     anonymous().fails(403, "AccessDenied");
 }

@@ -135,7 +135,7 @@ async fn try_copy(source: Source, target: &Object, request: &Verified) -> S3Resu
     destination.source_mode = source.mode();
     let mut changes = new_attributes(&source.found, headers)?;
     // As in S3, a copy is private unless the request says otherwise.
-    changes.extend(object_changes::initial_acl(target, Acl::of_headers(headers)?).await?);
+    changes.extend(object_changes::initial_acl(target, 0, Acl::of_headers(headers)?).await?);
     let permissions = Box::pin(restored_permissions(&source.object, &source.found, target)).await?;
     changes.extend_from_slice(&permissions);
     let digests = attributes::digests(&source.found);
@@ -327,6 +327,8 @@ async fn copy_to_itself(
     } else {
         if current.generation != 0 {
             changes.push(attributes::set(METADATA_GENERATION, current.generation.to_string()));
+            let acl = Acl::of_headers(&request.headers)?;
+            changes.extend(object_changes::initial_acl(object, current.generation, acl).await?);
         }
         let changes = attributes::replacing(&current, changes);
         let mut change = object.bucket.change(unchanged, changes).if_unchanged(&current);

@@ -343,7 +343,7 @@ async fn join(
         checksum.verify(sent)?;
     }
     let mut changes = attributes::copied(&upload.directory, |name| attributes::is_metadata(name) || name == TAGS);
-    changes.extend(object_changes::initial_acl(object, acl).await?);
+    changes.extend(object_changes::initial_acl(object, 0, acl).await?);
     changes.extend(attributes::for_digests(&digests, length, whole.crc()));
     changes.push(attributes::set(ORIGIN, upload.directory.entry.name.as_str()));
     changes.extend(layout);

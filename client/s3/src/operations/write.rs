@@ -55,7 +55,7 @@ async fn confirm_and_write(
 ) -> S3Result<(Metadata, Digests)> {
     request.confirm_bucket().await?;
     let (object, headers) = (request.locate_new_object()?, &request.headers);
-    changes.extend(object_changes::initial_acl(&object, Acl::of_headers(headers)?).await?);
+    changes.extend(object_changes::initial_acl(&object, 0, Acl::of_headers(headers)?).await?);
     let origin = origin(headers);
     changes.extend(origin.map(|id| attributes::set(ORIGIN, id)));
     match Destination::prepare(&object, headers, payload.length).await {

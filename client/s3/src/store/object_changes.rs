@@ -22,11 +22,11 @@ async fn place(object: &Object) -> S3Result<Place> {
     Ok(Place::new(stored.directory(), &object.key))
 }
 
-/// Returns the attributes that give a new `object` this `acl`.
-pub(crate) async fn initial_acl(object: &Object, acl: Acl) -> S3Result<Vec<AttributeChange>> {
+/// Returns the attributes that give this `generation` of a private `object` this `acl`. A new object has the generation 0.
+pub(crate) async fn initial_acl(object: &Object, generation: u32, acl: Acl) -> S3Result<Vec<AttributeChange>> {
     match acl {
         Acl::Private => Ok(Vec::new()),
-        Acl::PublicRead => Ok(place(object).await?.publish(0)),
+        Acl::PublicRead => Ok(place(object).await?.publish(generation)),
     }
 }
 
