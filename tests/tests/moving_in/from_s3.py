@@ -398,6 +398,18 @@ def changes_here():
     run("kept", "--apply", "--delete", code=8)
     assert [gateway.get_object(**name)["Body"].read() for name in olds + names] == [b"old", b"old", b"new", b"new"]
 
+    # A source without versions replaces its null version, which a lock from Gabion protects too.
+    null = {"Bucket": "replaced", "Key": "k"}
+    source.create_bucket(Bucket="replaced")
+    source.put_object(**null, Body=b"old")
+    run("replaced", "--apply")
+    set_versioning(gateway, "replaced", "Enabled")
+    gateway.put_object_lock_configuration(Bucket="replaced", ObjectLockConfiguration={"ObjectLockEnabled": "Enabled"})
+    gateway.put_object_retention(**null, Retention={"Mode": "GOVERNANCE", "RetainUntilDate": IN_A_DAY})
+    source.put_object(**null, Body=b"new")
+    assert "locked" in run("replaced", "--apply", code=8)[1]["k"]
+    assert read("replaced", "k") == b"old"
+
     source.create_bucket(Bucket="status")
     steps = [(source, "Enabled", 0), (source, "Suspended", 0), (gateway, "Enabled", 8)]
     for store, status, code in [*steps, (source, "Enabled", 0), (gateway, "Suspended", 8)]:

@@ -288,6 +288,10 @@ async fn synchronize(import: &Arc<Import>, object: &Object, listed: &[Listed], s
     let written_here =
         || Trouble::Refused("it was also written in Gabion; delete it there to import the source's".to_owned());
     let plan = plan::decide(&history, &copies).ok_or_else(written_here)?;
+    if plan.outdated.iter().any(|&at| is_locked(&stored[at])) {
+        let why = "the source has replaced a version that is locked in Gabion";
+        return Err(Trouble::Refused(why.to_owned()));
+    }
     let copies_at =
         |positions: &[usize]| Vec::from_iter(positions.iter().filter_map(|&at| Some((at, copies[at].as_ref()?))));
 
