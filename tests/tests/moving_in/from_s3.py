@@ -374,6 +374,15 @@ def changes_here():
         assert run(bucket, "--apply", "--delete", code=code)[0]["deleted"] == 0
         assert [read(bucket, key) for key in ("new", "c", "other/d", "f")] == [b"a", b"b", b"dir/d", b"e"]
 
+    # Earlier releases did not record the key of a copy.
+    source.create_bucket(Bucket="early")
+    source.put_object(Bucket="early", Key="a", Body=b"a")
+    run("early", "--apply")
+    for command in "xattr rm /s3/early/a s3.import-place", "mv /s3/early/a /s3/early/new":
+        subprocess.check_call([os.environ["GABION"], *command.split()])
+    assert "renamed" in run("early", "--apply", "--delete", code=8)[1]["new"]
+    assert read("early", "new") == b"a"
+
     def set_default(store, days):
         rule = {"ObjectLockEnabled": "Enabled", "Rule": {"DefaultRetention": {"Mode": "GOVERNANCE", "Days": days}}}
         store.put_object_lock_configuration(Bucket="default", ObjectLockConfiguration=rule)

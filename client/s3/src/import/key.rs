@@ -206,6 +206,11 @@ fn is_locked(copy: &Metadata) -> bool {
     version.has_legal_hold || version.retention.is_some_and(binds)
 }
 
+/// Whether nothing ties `copy` to its key, because an earlier release imported it without versions.
+fn may_have_moved(copy: &Metadata) -> bool {
+    versions::info(copy).number == 0 && copy.attribute(baseline::PLACE).is_none()
+}
+
 /// Leaves those versions out of `history` that belong before a stored one, and cannot be put there. That takes deleting the newer
 /// copies and importing them again, which must not start unless it can end.
 async fn drop_uninsertable(
@@ -309,6 +314,9 @@ async fn synchronize(import: &Arc<Import>, object: &Object, listed: &[Listed], s
                 copy,
                 "the source has deleted it, but it is locked in Gabion",
             );
+        } else if options.delete && may_have_moved(&stored[at]) {
+            let why = "the source does not have it, but it may have been renamed in Gabion; delete it yourself if not";
+            omit(import, object, copy, why);
         } else {
             gone.push(at);
         }
