@@ -159,15 +159,31 @@ impl Tree {
         Ok(Some(ino))
     }
 
-    /// Returns the entry that `ino` has if it is parked in the directory `place`.
-    fn parked_entry(&self, place: Ino, ino: Ino) -> DentryKey {
+    /// Returns the entry that stands for the name of `ino` with this `number` if that is parked in the directory `place`.
+    fn parked_entry(&self, place: Ino, ino: Ino, number: usize) -> DentryKey {
         let prefix = if place == self.root { self.parked.as_str() } else { "" };
-        DentryKey::new(place, &format!("{prefix}{ino}"))
+        match number {
+            0 => DentryKey::new(place, &format!("{prefix}{ino}")),
+            _ => DentryKey::new(place, &format!("{prefix}{ino}-{number}")),
+        }
+    }
+
+    /// Returns the position of `name` in `directory` among the names that `ino` had when the round began, or else 0. The trash needs
+    /// each hard link, so each is parked under its own number.
+    fn name_number(&self, tx: &Tx<'_>, ino: Ino, (directory, name): (Ino, &str)) -> Result<usize, ApplyError> {
+        if !tx.is_upgraded() {
+            return Ok(0);
+        }
+        let Some(old) = history::get(tx.base(), &InodeKey(ino), Some(self.start.revision))? else {
+            return Ok(0);
+        };
+        let number = old.names().position(|other| other.ino == directory && other.name == name);
+        Ok(number.unwrap_or(0))
     }
 
     /// Returns the entry of the private directory. No inode has its number, and the sweep deletes it like a parked one.
     fn private_entry(&self) -> DentryKey {
-        self.parked_entry(self.root, Ino(0))
+        self.parked_entry(self.root, Ino(0), 0)
     }
 
     fn private_directory(&self, tx: &Tx<'_>) -> Result<Option<Ino>, ApplyError> {
@@ -192,8 +208,14 @@ impl Tree {
     }
 
     fn park(&self, tx: &mut Tx<'_>, (parent, path): (Ino, &FsPath), ino: Ino) -> Result<(), ApplyError> {
-        let entry = self.parked_entry(self.parking_place(tx, parent)?, ino);
+        let place = self.parking_place(tx, parent)?;
         let (mut inode, _) = names::unlink(tx, path, ino)?;
+        // Parked names must leave room for the new ones.
+        let number = match inode.names().count() < HARD_LINKS_MAX {
+            true => self.name_number(tx, ino, (parent, path.name().unwrap_or_default()))?,
+            false => 0,
+        };
+        let entry = self.parked_entry(place, ino, number);
         let path = path_of(tx, &entry)?;
         match tx.get(&entry)? {
             None => link(tx, entry.parent, &path, ino, inode)?,
@@ -217,11 +239,11 @@ impl Tree {
                 return Err(Refusal::IntoItself.into());
             }
             let directory = self.find_as_of(tx, &above, Some(self.start.revision))?;
-            let private = self.private_directory(tx)?;
+            let (private, number) = (self.private_directory(tx)?, self.name_number(tx, ino, (directory, name))?);
             let parked = [self.root]
                 .into_iter()
                 .chain(private)
-                .map(|place| self.parked_entry(place, ino));
+                .map(|place| self.parked_entry(place, ino, number));
             for entry in [DentryKey::new(directory, name)].into_iter().chain(parked) {
                 if tx.get(&entry)?.is_some_and(|found| found.ino == ino) {
                     let path = path_of(tx, &entry)?;
@@ -362,9 +384,10 @@ impl Tree {
             return Ok(None);
         };
         let mut lost = None;
-        for name in inode.names() {
+        for (number, name) in inode.names().enumerate() {
             let row = DentryKey::new(name.ino, &name.name);
-            if row == *entry || lost.is_none() && tx.get(&row)?.is_none_or(|now| now.ino != ino) {
+            let may_fit = lost.is_none() || self.parked_entry(entry.parent, ino, number) == *entry;
+            if row == *entry || may_fit && tx.get(&row)?.is_none_or(|now| now.ino != ino) {
                 lost = Some(name.clone());
             }
         }

@@ -27,6 +27,30 @@ fn the_trash_of_a_target_gets_what_a_round_removes_under_its_former_path() {
     assert_eq!((entries[0].id.ino, origin(1).directory), (directory, directory));
 }
 
+#[test]
+fn the_trash_of_a_target_gets_each_hard_link_that_a_round_removes() {
+    let (mut source, mut target) = pair_at(6);
+    source.edit_at("/m/d", create_directory()).unwrap();
+    for (first, others) in [("/m/a", ["/m/b", "/m/d/a", "/m/d/b"]), ("/m/e", ["/m/f", "/m/g", "/m/h"])] {
+        put(&mut source, first, b"content");
+        let file = source.inode_at(first);
+        for at in others {
+            source.edit_at(at, EditAction::HardLink { file }).unwrap();
+        }
+    }
+    target.follow(&mut source);
+    let removed = ["/m/a", "/m/b", "/m/d/a", "/m/d/b", "/m/g"];
+    for at in removed {
+        source.run(remove(at, false)).unwrap();
+    }
+    source.run(rename("/m/e", "/m/z", false)).unwrap();
+    target.follow(&mut source);
+    let kept = read::trash_below(&target.machine.rows, &FsPath::root(), None, 9).unwrap();
+    let found = Vec::from_iter(kept.entries.iter().map(|entry| (entry.path.as_str(), entry.entry.length)));
+    assert_eq!(found, removed.map(|at| (at, 7)));
+    target.machine.check();
+}
+
 /// Rewrites the file `/m/f` that `fills` have written in one round each, and checks that the target's trash has exactly its old state.
 #[track_caller]
 fn assert_kept(fills: impl IntoIterator<Item = impl FnOnce(&mut World)>, rewrite: impl FnOnce(&mut World)) {
