@@ -137,9 +137,14 @@ fn holding(rows: &dyn Rows, ino: Ino, replicas: u8, keep_ms: u64) -> Result<Hold
         None => 0,
     };
     let (removed, inodes) = (record.removed.0, weight.files + weight.directories);
+    // Old files may have been moved into a new directory, so its own age does not make them disposable.
+    let shortest = match inode.is_directory() && bytes > 0 {
+        true => Lifetime::Recent,
+        false => Lifetime::Fleeting,
+    };
     Ok(Holding {
         id: TrashId { ino, removed },
-        lifetime: origin.map_or(Lifetime::Long, |origin| lifetime(origin, keep_ms)),
+        lifetime: origin.map_or(Lifetime::Long, |origin| lifetime(origin, keep_ms).max(shortest)),
         path: record.path,
         amount: Amount { bytes, inodes },
     })

@@ -177,7 +177,9 @@ impl Tree {
         let Some(old) = history::get(tx.base(), &InodeKey(ino), Some(self.start.revision))? else {
             return Ok(0);
         };
-        let number = old.names().position(|other| other.ino == directory && other.name == name);
+        let number = old
+            .names()
+            .position(|other| other.ino == directory && other.name == name);
         Ok(number.unwrap_or(0))
     }
 
@@ -239,7 +241,10 @@ impl Tree {
                 return Err(Refusal::IntoItself.into());
             }
             let directory = self.find_as_of(tx, &above, Some(self.start.revision))?;
-            let (private, number) = (self.private_directory(tx)?, self.name_number(tx, ino, (directory, name))?);
+            let (private, number) = (
+                self.private_directory(tx)?,
+                self.name_number(tx, ino, (directory, name))?,
+            );
             let parked = [self.root]
                 .into_iter()
                 .chain(private)

@@ -245,6 +245,17 @@ fn losses_are_reported_to_those_whom_they_may_concern_until_they_expire() {
 }
 
 #[test]
+fn an_old_file_is_not_disposable_because_it_was_removed_with_a_new_directory() {
+    let (mut machine, mut job) = cluster();
+    machine.tick(TRASH_MS);
+    let moving = rename("/data/other", "/data/junk/old", false);
+    job.run_all(&mut machine, [mkdir("/data/junk"), moving, discard("/data/junk")]);
+    let survey = trash_space::survey(&machine.rows, 1000).unwrap();
+    let lifetimes = Vec::from_iter(survey.holdings.iter().map(|holding| holding.lifetime));
+    assert_eq!(lifetimes, [Lifetime::Recent]);
+}
+
+#[test]
 fn the_new_forms_keep_their_bytes() {
     let guard = key::TrashGuard {
         moved: Some(StateTime(2)),

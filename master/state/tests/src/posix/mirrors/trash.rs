@@ -31,7 +31,10 @@ fn the_trash_of_a_target_gets_what_a_round_removes_under_its_former_path() {
 fn the_trash_of_a_target_gets_each_hard_link_that_a_round_removes() {
     let (mut source, mut target) = pair_at(6);
     source.edit_at("/m/d", create_directory()).unwrap();
-    for (first, others) in [("/m/a", ["/m/b", "/m/d/a", "/m/d/b"]), ("/m/e", ["/m/f", "/m/g", "/m/h"])] {
+    for (first, others) in [
+        ("/m/a", ["/m/b", "/m/d/a", "/m/d/b"]),
+        ("/m/e", ["/m/f", "/m/g", "/m/h"]),
+    ] {
         put(&mut source, first, b"content");
         let file = source.inode_at(first);
         for at in others {
@@ -46,7 +49,11 @@ fn the_trash_of_a_target_gets_each_hard_link_that_a_round_removes() {
     source.run(rename("/m/e", "/m/z", false)).unwrap();
     target.follow(&mut source);
     let kept = read::trash_below(&target.machine.rows, &FsPath::root(), None, 9).unwrap();
-    let found = Vec::from_iter(kept.entries.iter().map(|entry| (entry.path.as_str(), entry.entry.length)));
+    let found = Vec::from_iter(
+        kept.entries
+            .iter()
+            .map(|entry| (entry.path.as_str(), entry.entry.length)),
+    );
     assert_eq!(found, removed.map(|at| (at, 7)));
     target.machine.check();
 }
