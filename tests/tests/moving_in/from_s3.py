@@ -407,7 +407,22 @@ def changes_here():
     run("kept", "--apply", "--delete", code=8)
     assert [gateway.get_object(**name)["Body"].read() for name in olds + names] == [b"old", b"old", b"new", b"new"]
 
-    # A source without versions replaces its null version, which a lock from Gabion protects too.
+    # If only Gabion has versioning, it keeps what the source overwrites.
+    name = {"Bucket": "overwritten", "Key": "k"}
+    source.create_bucket(Bucket="overwritten")
+    source.put_object(**name, Body=b"1")
+    run("overwritten", "--apply")
+    set_versioning(gateway, "overwritten", "Enabled")
+    for body, options in (b"2", []), (b"3", ["--delete"]):
+        source.put_object(**name, Body=body)
+        assert [run("overwritten", "--apply", *options)[0]["copied"] for _ in range(2)] == [1, 0]
+    ids = [version["VersionId"] for version in gateway.list_object_versions(Bucket="overwritten")["Versions"]]
+    assert [read("overwritten", "k", VersionId=id) for id in ids] == [b"3", b"2", b"1"]
+    gateway.delete_object(**name, VersionId=ids[0])
+    assert "--revive" in run("overwritten", "--apply", "--delete", code=8)[1]["k"]
+    assert read("overwritten", "k") == b"2"
+
+    # A source with versions has only one null version, but a lock from Gabion protects the one that it has replaced.
     null = {"Bucket": "replaced", "Key": "k"}
     source.create_bucket(Bucket="replaced")
     source.put_object(**null, Body=b"old")
@@ -416,6 +431,7 @@ def changes_here():
     gateway.put_object_lock_configuration(Bucket="replaced", ObjectLockConfiguration={"ObjectLockEnabled": "Enabled"})
     gateway.put_object_retention(**null, Retention={"Mode": "GOVERNANCE", "RetainUntilDate": IN_A_DAY})
     source.put_object(**null, Body=b"new")
+    set_versioning(source, "replaced", "Enabled")
     assert "locked" in run("replaced", "--apply", code=8)[1]["k"]
     assert read("replaced", "k") == b"old"
 

@@ -7,7 +7,7 @@ use futures_util::TryStreamExt as _;
 use gabion_client::objects::{DIRECTORY_MARKER, ETAG, TAGS};
 use gabion_client::terminal::Failure;
 use gabion_client::terminal::text::count;
-use gabion_client::versions::{Governance, Retention, RetentionMode, VERSIONS_DIRECTORY, archived_path};
+use gabion_client::versions::{Governance, Retention, RetentionMode, VERSIONS_DIRECTORY, VersionId, archived_path};
 use gabion_client::{AttributeChange, AttributeFilter, FsPath, Metadata, Precondition};
 use gabion_protocol::messages::master::VERSION_SEPARATOR;
 use gabion_protocol::process::wall_ms;
@@ -179,11 +179,20 @@ fn omit(import: &Import, object: &Object, version: &Listed, why: &str) {
     import.report.omit(&object.key, &text);
 }
 
+/// Whether only Gabion has versioning. Each overwrite in the source then adds a version, so several copies can have the id [`NULL`].
+fn keeps_overwritten(import: &Import, object: &Object) -> bool {
+    object.has_versions() && !import.source.is_versioned
+}
+
 /// Leaves those versions out of `history` that were imported, and have no copy any more.
 fn drop_deleted(import: &Import, object: &Object, history: &mut Vec<Listed>, copies: &[Option<Listed>]) {
     let ids = HashSet::<&str>::from_iter(copies.iter().flatten().map(|copy| copy.id.as_str()));
     history.retain(|listed| {
-        let is_deleted = !ids.contains(listed.id.as_str()) && import.journal.contains(&object.key, listed);
+        let has_copy = match keeps_overwritten(import, object) {
+            true => copies.iter().flatten().any(|copy| is_copy(copy, listed)),
+            false => ids.contains(listed.id.as_str()),
+        };
+        let is_deleted = !has_copy && import.journal.contains(&object.key, listed);
         if is_deleted {
             omit(
                 import,
@@ -292,7 +301,12 @@ async fn synchronize(import: &Arc<Import>, object: &Object, listed: &[Listed], s
     drop_uninsertable(import, object, &mut history, stored).await?;
     let written_here =
         || Trouble::Refused("it was also written in Gabion; delete it there to import the source's".to_owned());
-    let plan = plan::decide(&history, &copies).ok_or_else(written_here)?;
+    let mut plan = plan::decide(&history, &copies).ok_or_else(written_here)?;
+    if keeps_overwritten(import, object) && !listed.is_empty() {
+        plan.outdated.clear();
+        plan.gone
+            .retain(|&at| copies[at].as_ref().is_some_and(|copy| copy.id != NULL));
+    }
     if plan.outdated.iter().any(|&at| is_locked(&stored[at])) {
         let why = "the source has replaced a version that is locked in Gabion";
         return Err(Trouble::Refused(why.to_owned()));
@@ -360,7 +374,16 @@ async fn synchronize(import: &Arc<Import>, object: &Object, listed: &[Listed], s
     }
     let remaining = || (0..stored.len()).filter(|at| doomed.binary_search(at).is_err());
     let mut current = remaining().next_back().map(|at| stored[at].clone());
-    let copied = Box::pin(copy_missing(import, object, &history, &plan.missing, &mut current)).await;
+    let has_null = remaining().any(|at| versions::info(&stored[at]).id() == VersionId::Null);
+    let copied = Box::pin(copy_missing(
+        import,
+        object,
+        &history,
+        &plan.missing,
+        has_null,
+        &mut current,
+    ))
+    .await;
 
     // The time of the source's current version, if the cluster lacks that version.
     let newer_ms = match &copied {
@@ -419,6 +442,7 @@ async fn copy_missing(
     object: &Object,
     history: &[Listed],
     missing: &[usize],
+    has_null: bool,
     current: &mut Option<Metadata>,
 ) -> Outcome<bool> {
     for &at in missing {
@@ -427,7 +451,7 @@ async fn copy_missing(
             .as_ref()
             .filter(|newest| !versions::info(newest).is_marker)
             .map_or(Precondition::Absent, |newest| Precondition::Version(newest.version()));
-        match Box::pin(version::copy(import, object, listed, precondition, is_newest)).await {
+        match Box::pin(version::copy(import, object, listed, precondition, is_newest, has_null)).await {
             Ok(copy) => {
                 *current = copy;
                 import.journal.add(&object.key, listed).await?;

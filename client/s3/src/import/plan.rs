@@ -32,12 +32,16 @@ pub(super) struct Plan {
 pub(super) fn decide(source: &[Listed], stored: &[Option<Listed>]) -> Option<Plan> {
     let positions =
         HashMap::<&str, usize>::from_iter(source.iter().enumerate().map(|(at, listed)| (listed.id.as_str(), at)));
+    let is_null = |copy: &Option<Listed>| copy.as_ref().is_some_and(|copy| copy.id == NULL);
+    let newest_null = stored.iter().rposition(is_null);
     let mut plan = Plan::default();
     for (at, copy) in stored.iter().enumerate() {
         let (Some(copy), next) = (copy, plan.unchanged.len()) else {
             continue;
         };
         match positions.get(copy.id.as_str()) {
+            // Versioning in Gabion has kept what the source has overwritten.
+            Some(_) if copy.id == NULL && Some(at) != newest_null => {}
             Some(&original) if original == next && is_copy(copy, &source[original]) => {
                 plan.unchanged.push((original, at))
             }

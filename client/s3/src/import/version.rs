@@ -189,12 +189,14 @@ fn report_losses(import: &Import, object: &Object, original: &Original, headers:
 }
 
 /// Makes a copy of `listed` the newest version of `object`, and returns it. A dry run only checks that it could.
+/// If the key `has_null` version already, the copy of another one gets an id.
 pub(super) async fn copy(
     import: &Arc<Import>,
     object: &Object,
     listed: &Listed,
     precondition: Precondition,
     is_newest: bool,
+    has_null: bool,
 ) -> Outcome<Option<Metadata>> {
     let (options, created_ms) = (&import.options, listed.created_ms);
     let mut change = store::change(Some(precondition), vec![imported::attribute(created_ms, &listed.id)]);
@@ -203,7 +205,7 @@ pub(super) async fn copy(
     if object.has_versions() {
         change.attributes.changes.push(AttributeChange::Imported {
             created_ms,
-            is_null: listed.id == NULL,
+            is_null: listed.id == NULL && !has_null,
         });
         if listed.id != NULL && NamedId::imported(&listed.id).is_none() {
             import.report.remark("they get new ids, because the source's are too short or too long; each has its former id in the attribute s3.metadata-source");
