@@ -9,6 +9,7 @@ import json
 import os
 import pathlib
 import random
+import re
 import subprocess
 import sys
 import threading
@@ -459,9 +460,39 @@ class Nginx(http.server.BaseHTTPRequestHandler):
             if name.lower() not in ("server", "date", "transfer-encoding"):
                 self.send_header(name, value)
         self.end_headers()
-        self.wfile.write(response.read())
+        self.wfile.write(self.rewrite(response.read()))
+
+    def rewrite(self, body):
+        return body
 
     do_HEAD = do_GET
+
+
+class WholeSeconds(Nginx):
+    """Shows milliseconds only in listings of versions, as a Gabion gateway does."""
+
+    def rewrite(self, body):
+        return re.sub(rb"\.\d{3}Z<", b".000Z<", body) if "list-type" in self.path else body
+
+
+def finer_times():
+    source = stores.minio()
+    proxy = http.server.ThreadingHTTPServer((HOST, 0), WholeSeconds)
+    threading.Thread(target=proxy.serve_forever, daemon=True).start()
+    port = proxy.server_address[1]
+    source.create_bucket(Bucket="times")
+    for key in "renamed", "tagged":
+        source.put_object(Bucket="times", Key=key, Body=b"data")
+    run("times", "--apply", port=port)
+    subprocess.check_call([os.environ["GABION"], "mv", "/s3/times/renamed", "/s3/times/new"])
+    tags = [{"Key": "from", "Value": "gabion"}]
+    gateway.put_object_tagging(Bucket="times", Key="tagged", Tagging={"TagSet": tags})
+
+    set_versioning(source, "times", "Enabled")
+    totals = run("times", "--apply", port=port, code=8)[0]
+    assert totals["copied"] == totals["deleted"] == 0, totals
+    assert refusal(gateway.head_object, Bucket="times", Key="renamed") == 404
+    assert gateway.get_object_tagging(Bucket="times", Key="tagged")["TagSet"] == tags
 
 
 def doubts():
@@ -654,5 +685,5 @@ def faults():
 
 
 write_credentials(KEY)
-SCENARIOS = minio, seaweedfs, findings, caution, changes_here, doubts, archives, faults
+SCENARIOS = minio, seaweedfs, findings, caution, changes_here, finer_times, doubts, archives, faults
 {scenario.__name__: scenario for scenario in SCENARIOS}[sys.argv[1]]()

@@ -95,6 +95,11 @@ fn renames_and_versioning_settings_in_gabion_survive_an_import() {
 }
 
 #[test]
+fn nothing_is_copied_again_when_the_source_begins_to_list_milliseconds() {
+    from_store("finer_times");
+}
+
+#[test]
 fn neither_a_proxy_nor_a_short_list_of_keys_makes_an_import_claim_success() {
     from_store("doubts");
 }

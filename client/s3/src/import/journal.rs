@@ -32,9 +32,14 @@ pub(super) struct Journal {
 }
 
 fn fingerprint(key: &str, version: &Listed) -> u128 {
-    // Only the null version is ever replaced by another with the same id.
-    let time = if version.id == NULL { version.created_ms } else { 0 };
-    let text = format!("{time} {} {}{key}", version.id.len(), version.id);
+    // Only the null version is ever replaced by another with the same id. Not every listing shows its milliseconds.
+    let seconds = version.created_ms / 1000;
+    let state = match &version.content {
+        _ if version.id != NULL => "0".to_owned(),
+        Some((etag, length)) => format!("{seconds}/{length}/{etag}"),
+        None => seconds.to_string(),
+    };
+    let text = format!("{state} {} {}{key}", version.id.len(), version.id);
     let mut start = [0; RECORD_BYTES];
     start.copy_from_slice(&digest::digest(&digest::SHA256, text.as_bytes()).as_ref()[..RECORD_BYTES]);
     u128::from_be_bytes(start) & !WITHDRAWN
@@ -124,12 +129,12 @@ mod tests {
     fn the_stored_form_is_fixed() {
         let version = |id: &str| Listed {
             id: id.to_owned(),
-            created_ms: 7,
-            content: None,
+            created_ms: 7890,
+            content: Some(("ab".to_owned(), 3)),
         };
         let (numbered, null) = (fingerprint("a/b", &version("v1")), fingerprint("a/b", &version(NULL)));
         assert_eq!(numbered, 0x266d_b3de_e210_065a_f34b_4153_cf2f_b7a4);
-        assert_eq!(null, 0x07d4_1f75_f221_b48a_e364_025f_6e48_c12e);
+        assert_eq!(null, 0xb122_c3f4_9db7_d25d_ee88_2462_37dd_ddf6);
         let mut bytes = [numbered, null, numbered | 1].map(u128::to_be_bytes).concat();
         let (mut imported, rest) = (BTreeSet::new(), bytes.split_off(40));
         replay(&mut imported, &mut bytes);

@@ -59,8 +59,10 @@ pub(super) fn is_copy(copy: &Listed, original: &Listed) -> bool {
         (Some((stored, copied)), Some((etag, length))) => copied == length && (stored == etag || !can_keep(etag)),
         (copied, listed) => copied == listed,
     };
+    // A Gabion gateway lists whole seconds until its bucket gets versioning.
+    let has_time = [original.created_ms, original.created_ms / 1000 * 1000].contains(&copy.created_ms);
     // Only the null version is ever replaced. Some stores change the time of another one together with its tags.
-    has_content && (copy.id != NULL || copy.created_ms == original.created_ms)
+    has_content && (copy.id != NULL || has_time)
 }
 
 /// Whether an object can have this ETag in Gabion.
@@ -87,7 +89,7 @@ mod tests {
                     time.to_string()
                 };
                 source.retain(|listed| listed.id != id);
-                let (content, created_ms) = (random.bool().then(|| ("ab".to_owned(), 1)), time);
+                let (content, created_ms) = (random.bool().then(|| ("ab".to_owned(), 1)), time * 1000);
                 source.insert(
                     random.usize(..=source.len()),
                     Listed {
