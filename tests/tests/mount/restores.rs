@@ -83,6 +83,13 @@ fn a_tree_comes_back_as_it_was() {
         gabion trash restore -r /c --at $at; gabion trash restore /c/moved; gabion trash restore /c/truncated
         [ "$(cat moved removed truncated | xargs)" = 'old old old' ]
         [ "$(stat -c %a moved removed truncated | xargs)" = '600 600 600' ]"#,
+        // Hard links of a file that was rewritten in place, and a later name that is no hard link
+        r#"count=0; for change in 'echo bad > a; rm a b' 'rm b; echo bad > a' 'echo bad > a; rm b' 'rm a; echo bad > b; rm b'; do
+            top=linked$((++count)); mkdir $M/$top; cd $M/$top; echo data > a; ln a b; at=$(now); eval "$change"
+            gabion trash restore -r --force /$top --at $at; [ "$(cat a b | xargs)" = 'data data' ]; [ a -ef b ]
+        done
+        mkdir $M/unlinked; cd $M/unlinked; echo first > a; at=$(now); echo second > a; mv a b; rm b
+        gabion trash restore -r --force /unlinked --at $at; [ "$(cat a b | xargs)" = 'first second' ]"#,
         // A replacement without an owner, and a private file without one
         r#"echo old > k; chown 54321 k; echo new | gabion upload - /l; gabion mv -f /l /k
         fails 'to none' gabion trash restore /k; gabion trash restore --keep-owner /k

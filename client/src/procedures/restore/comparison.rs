@@ -11,6 +11,7 @@ use gabion_protocol::text::printable;
 
 use super::Options;
 use super::archives::Archive;
+use super::rewritten::Rewritten;
 use crate::base::error::{Context as _, unpack};
 use crate::procedures::snapshot::holds_same;
 use crate::procedures::tree::lookup::is_absent;
@@ -172,6 +173,8 @@ pub(super) struct Comparison<'a> {
     pub(super) returns: Vec<(FsPath, FsPath, Metadata)>,
     /// The versioned directories whose versions come back from a snapshot.
     pub(super) archives: BTreeMap<FsPath, Archive>,
+    /// The files with several names whose old content comes from the trash. Their paths are those in the source.
+    pub(super) rewritten: Vec<Rewritten>,
     /// The attributes that let a second run continue this one.
     pub(super) marks: BTreeMap<FsPath, Vec<AttributeChange>>,
 }
@@ -249,6 +252,7 @@ impl<'a> Comparison<'a> {
             moves: Vec::new(),
             returns: Vec::new(),
             archives: BTreeMap::new(),
+            rewritten: Vec::new(),
             marks: BTreeMap::new(),
         })
     }

@@ -7,10 +7,10 @@ use gabion_protocol::limits::DEPTH_MAX;
 use gabion_protocol::messages::master::{HistoryPart, Query, Response, TrashCause, TrashOrigin};
 use gabion_protocol::previous::removed_directories;
 
-use super::Removals;
 use super::comparison::{Comparison, Old, Origin, Pair, Replaces, above, all, known, rebase};
 use super::from_versions::Lost;
 use super::unfinished::{Undoing, rival_paths};
+use super::{Removals, rewritten};
 use crate::base::error::{Context as _, unpack};
 use crate::versions::split_version_position;
 use crate::{Error, ErrorCode, FsPath, Ino, KeptIn, Metadata, TrashEntry, TrashRef};
@@ -239,9 +239,11 @@ impl Comparison<'_> {
         mut removals: Vec<Removal>,
         undoing: Option<&Undoing>,
     ) -> BTreeMap<FsPath, Removal> {
-        if matches!(which, Removals::Since(_)) || which == Removals::Last && self.options.force {
+        let takes_first = matches!(which, Removals::Since(_)) || which == Removals::Last && self.options.force;
+        if takes_first {
             removals.reverse();
         }
+        let lost = takes_first.then(|| rewritten::lost_names(&removals));
         let (mut chosen, mut preferred) = (BTreeMap::<FsPath, Removal>::new(), BTreeSet::<FsPath>::new());
         for removal in removals {
             let mut rivals = rival_paths(&removal.0.path, which);
@@ -254,6 +256,7 @@ impl Comparison<'_> {
         if let Some(undoing) = undoing {
             self.marks = undoing.marks(&self.source, preferred.iter().map(|path| &chosen[path].0));
         }
+        self.rewritten = lost.map(|lost| rewritten::find(&chosen, &lost)).unwrap_or_default();
         chosen
     }
 

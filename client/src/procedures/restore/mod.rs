@@ -25,6 +25,7 @@ mod from_trash;
 mod from_versions;
 mod narrowing;
 mod request;
+mod rewritten;
 mod steps;
 mod unfinished;
 mod unversioned;

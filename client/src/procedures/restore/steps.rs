@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use gabion_protocol::permissions::{Guard, Permissions};
 
-use super::Restore;
-use super::comparison::{Comparison, Old, Origin, Pair, Replaces, above, is_setting, is_unfinished, links};
+use super::comparison::{Comparison, Old, Origin, Pair, Replaces, above, is_setting, is_unfinished, links, rebase};
 use super::narrowing::{Narrowing, set_permissions};
+use super::{Restore, rewritten};
 use crate::{ChangeOptions, Entry, Error, ErrorCode, FsPath, Ino, Metadata};
 
 /// The rules that delete a bucket's objects. They come back only if the bucket had them to the end.
@@ -61,7 +61,7 @@ pub struct Step {
 }
 
 impl Step {
-    fn new(act: Act, path: &FsPath, present: Option<&Metadata>) -> Self {
+    pub(super) fn new(act: Act, path: &FsPath, present: Option<&Metadata>) -> Self {
         let (path, present) = (path.clone(), present.cloned().map(Box::new));
         Self {
             act,
@@ -170,6 +170,9 @@ pub(super) fn decide(of: &Comparison<'_>) -> Result<Restore, Error> {
     }
     for (path, pair) in &of.pairs {
         planner.plan(path, pair)?;
+    }
+    if !of.rewritten.is_empty() {
+        planner.link_rewritten()?;
     }
     for (from, to, moved) in &of.returns {
         if of.pairs[to].present.is_some() || of.pairs[to].old.is_some() {
@@ -299,6 +302,33 @@ impl<'a> Planner<'a> {
             link,
             ..Step::new(if is_directory { Act::Make } else { Act::Copy }, path, replaced)
         });
+        Ok(())
+    }
+
+    /// Links the other names of each rewritten file to its old content, unless that would give somebody access.
+    fn link_rewritten(&mut self) -> Result<(), Error> {
+        let (of, mut firsts) = (self.of, BTreeMap::new());
+        let permissions = rewritten::permissions(&self.restore.steps);
+        for one in &of.rewritten {
+            let first = rebase(&one.path, &of.source, &of.target)?;
+            let (Some(pair), Some(shared)) = (of.pairs.get(&first), permissions.get(&first)) else {
+                continue;
+            };
+            let has_stayed = pair.present.as_ref().is_some_and(|found| found.entry.ino == one.file);
+            let Some(old) = pair.old.as_ref().filter(|_| has_stayed || one.has_lost_path) else {
+                continue;
+            };
+            for other in &one.others {
+                let path = rebase(other, &of.source, &of.target)?;
+                let fits = permissions.get(&path).is_some_and(|own| !shared.may_widen(own));
+                if fits && !self.has_lost_a_guard(&path, old) {
+                    // The names share their attributes.
+                    self.restore.marks.remove(&path);
+                    firsts.insert(path, first.clone());
+                }
+            }
+        }
+        self.restore.steps = rewritten::link(std::mem::take(&mut self.restore.steps), &firsts);
         Ok(())
     }
 
