@@ -152,6 +152,18 @@ fn entries_without_versions_come_back_under_their_old_paths() {
             [ -z "$(gabion versions restore /v/$top --at $at --delete -n)" ]"#
         ));
     }
+    // A renamed directory comes back with its quota.
+    run("gabion mkdir -p /v/limited/d; echo data | gabion upload - /v/limited/d/f");
+    cluster
+        .operator()
+        .args(["quota", "set", "/v/limited/d", "--bytes", "1MiB"])
+        .run()
+        .ok();
+    run(
+        r#"was=$(gabion quota get /v/limited/d); at=$(now); mv v/limited/d v/limited/e
+        gabion versions restore /v/limited --at $at --delete; [ ! -e v/limited/e ]
+        [ "$(gabion quota get /v/limited/d)" = "$was" ]"#,
+    );
     // A directory that has forgotten its path stays.
     run(
         r#"mkdir -p v/lost/a/sub; cd v/lost; mv a 0; at=$(now); for n in {0..8}; do mv $n $((n + 1)); done

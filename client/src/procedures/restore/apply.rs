@@ -350,6 +350,10 @@ impl Restore {
                             .then(|| AttributeChange::SettingsOf(stored.clone())),
                     );
                 }
+                if *origin == Origin::Described && wanted.settings.is_some() && self.is_in_place && client.is_upgraded()
+                {
+                    changes.push(AttributeChange::SettingsOfInode(wanted.entry.ino));
+                }
                 if let Some(settings) = wanted.versioning() {
                     changes.push(VersionChange::Enable.into());
                     changes.extend(settings.has_object_lock.then(|| VersionChange::ObjectLock(None).into()));

@@ -444,6 +444,28 @@ impl<'a> Planner<'a> {
         Ok(())
     }
 
+    /// Returns whether the entries that come back below `path` exceed the quota of `directory`.
+    fn exceeds_quota(&self, path: &FsPath, directory: &Metadata) -> bool {
+        let Some(quota) = directory.settings.as_ref().and_then(|settings| settings.quota) else {
+            return false;
+        };
+        let (mut bytes, mut entries) = (0_u64, 0_u64);
+        for (other, pair) in self.of.pairs.range(path.clone()..).skip(1) {
+            if !other.as_str().starts_with(path.as_str()) {
+                break;
+            }
+            if let Some(old) = pair.old.as_ref().filter(|_| path.holds(other)) {
+                bytes += if old.found.entry.is_file() {
+                    old.found.entry.length
+                } else {
+                    0
+                };
+                entries += 1;
+            }
+        }
+        quota.bytes.is_some_and(|limit| bytes > limit) || quota.entries.is_some_and(|limit| entries > limit)
+    }
+
     /// Removes from `wanted` what the new directory at `path` must not get, and warns about that.
     fn prepare_directory(&self, path: &FsPath, old: &Old, wanted: &mut Metadata) {
         let of = self.of;
@@ -454,6 +476,12 @@ impl<'a> Planner<'a> {
         }
         if matches!(old.origin, Origin::Trash(..)) {
             return;
+        }
+        if old.origin == Origin::Described && of.is_in_place() && self.exceeds_quota(path, wanted) {
+            wanted.settings = None;
+            of.warn(&format!(
+                "{path} comes back without its quota and its policies, because its old entries exceed that quota"
+            ));
         }
         let rules = old.found.attribute(LIFECYCLE);
         let had_rules = matches!(old.origin, Origin::Opened(_))

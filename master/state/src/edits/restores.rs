@@ -4,8 +4,8 @@ use gabion_protocol::access::Right;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::HARD_LINKS_MAX;
 use gabion_protocol::messages::master::{
-    AttributeChange, AttributeFilter, AuditAction, Computed, Edit, EditAction, FileTime, TrashCause, TrashOrigin,
-    TrashRef,
+    AttributeChange, AttributeFilter, AuditAction, Computed, DirectorySettings, Edit, EditAction, FileTime, TrashCause,
+    TrashOrigin, TrashRef,
 };
 use gabion_protocol::path::FsPath;
 
@@ -14,7 +14,7 @@ use crate::access::paths::Need;
 use crate::features::policies;
 use crate::features::versions::successors;
 use crate::files::changes;
-use crate::history::lookup;
+use crate::history::{self, lookup};
 use crate::namespace::snapshots::{self, ResolvedEntry};
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::namespace::trashed_trees::Found;
@@ -179,27 +179,48 @@ pub(super) fn update(tx: &mut Tx<'_>, ino: Ino, changes: &[AttributeChange]) -> 
         if let AttributeChange::SettingsOf(source) = change {
             copy_settings(tx, source, ino)?;
         }
+        if let AttributeChange::SettingsOfInode(source) = *change
+            && tx.get(&InodeKey(source))?.is_some()
+            && inodes::allows(tx.rows(), source, Right::Read)?
+        {
+            let settings = history::settings::of(tx.rows(), source, None)?;
+            give_settings(tx, (source, settings), ino)?;
+        }
     }
     Ok(())
 }
 
-/// Gives the new `directory` the settings of `source`. Only an operator can have made them, so this needs no further right.
+/// Gives the new `directory` the settings of `source`, which is in a snapshot.
 fn copy_settings(tx: &mut Tx<'_>, source: &FsPath, directory: Ino) -> Result<(), ApplyError> {
-    let is_new =
-        key::get(tx.base(), &InodeKey(directory))?.is_none() && tx.require(&InodeKey(directory))?.is_directory();
     let place = match snapshots::resolve(tx.rows(), source, FinalSymlink::Keep)? {
-        ResolvedEntry::Entry(place) if is_new && place.at.is_some() => place,
+        ResolvedEntry::Entry(place) if place.at.is_some() => place,
         _ => return Err(Refusal::Malformed.into()),
     };
     let filter = AttributeFilter::computed::<&str>(&[Computed::Settings], []);
     let old = metadata::of_place(tx.rows(), "", &place, &filter)?;
-    let Some(settings) = old.settings else { return Ok(()) };
+    let mut settings = old.settings.map_or_else(DirectorySettings::default, |own| *own);
     let fits = |limit: Option<u64>, used| limit.is_none_or(|limit| used <= limit);
     let quota = settings.quota;
-    let quota = quota.filter(|quota| fits(quota.bytes, old.entry.length) && fits(quota.entries, old.entry.children));
-    quotas::replace(tx, directory, quota)?;
+    settings.quota =
+        quota.filter(|quota| fits(quota.bytes, old.entry.length) && fits(quota.entries, old.entry.children));
+    give_settings(tx, (place.ino, settings), directory)
+}
+
+/// Gives the new `directory` the `settings` of `source`. Only an operator can have made them, so this needs no further right.
+fn give_settings(
+    tx: &mut Tx<'_>,
+    (source, settings): (Ino, DirectorySettings),
+    directory: Ino,
+) -> Result<(), ApplyError> {
+    if key::get(tx.base(), &InodeKey(directory))?.is_some() || !tx.require(&InodeKey(directory))?.is_directory() {
+        return Err(Refusal::Malformed.into());
+    }
+    if settings == DirectorySettings::default() {
+        return Ok(());
+    }
+    quotas::replace(tx, directory, settings.quota)?;
     // The number of policies is limited, so a team must not multiply those that are in use.
-    if inodes::allows(tx.rows(), Ino::ROOT, Right::Write)? || lookup::path_of(tx.rows(), place.ino)?.is_none() {
+    if inodes::allows(tx.rows(), Ino::ROOT, Right::Write)? || lookup::path_of(tx.rows(), source)?.is_none() {
         policies::set(tx, directory, settings.erasure.as_ref())?;
         policies::set(tx, directory, settings.storage.as_ref())?;
     }

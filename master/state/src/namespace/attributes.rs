@@ -135,6 +135,7 @@ fn apply(
         | AttributeChange::Implicit
         | AttributeChange::Times { .. }
         | AttributeChange::SettingsOf(_)
+        | AttributeChange::SettingsOfInode(_)
         | AttributeChange::Undoable
         | AttributeChange::Imported { .. }
         | AttributeChange::Versions(_) => {}

@@ -391,13 +391,14 @@ fn copy_rules<'a>(sources: &'a [FsPath], to: &'a FsPath) -> Rules<'a> {
 
 /// Returns whether the previous release does not know `change`.
 fn is_new(change: &AttributeChange) -> bool {
-    use AttributeChange::{DropSetgid, Implicit, SettingsOf, Times, Undoable, Versions};
+    use AttributeChange::{DropSetgid, Implicit, SettingsOf, SettingsOfInode, Times, Undoable, Versions};
     matches!(
         change,
         DropSetgid
             | Implicit
             | Times { .. }
             | SettingsOf(_)
+            | SettingsOfInode(_)
             | Undoable
             | Versions(VersionChange::EndDraft | VersionChange::Expiry(_))
     )

@@ -139,6 +139,8 @@ fn golden_restores() {
     assert_eq!(lines("", &[times, settings].map(listed)), [" 0e02030405", " 0f012f"]);
     assert_eq!(lines("", &[listed(master::AttributeChange::DropSetgid)]), [" 10"]);
     assert_eq!(lines("", &[listed(master::AttributeChange::Undoable)]), [" 11"]);
+    let settings = master::AttributeChange::SettingsOfInode(Ino(7));
+    assert_eq!(lines("", &[listed(settings)]), [" 1207"]);
     assert_eq!(
         lines("", &[master::MetadataRead::ListTrashed { after: None }]),
         [" 0600"]

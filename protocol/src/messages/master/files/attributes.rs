@@ -94,6 +94,9 @@ pub enum AttributeChange {
     /// In an update or a rename, leaves a copy of the entry in the trash, so that the edit can be undone. The copy of a directory is
     /// empty. This needs feature level 6.
     Undoable,
+    /// Gives the directory that the edit creates the present quota and policies of this one, which may be in the trash. It does
+    /// nothing if that is gone, or if the key may not read it. This needs feature level 6.
+    SettingsOfInode(Ino),
 }
 
 impl From<VersionChange> for AttributeChange {
