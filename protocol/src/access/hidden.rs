@@ -16,3 +16,7 @@ pub const STAMP_PREFIX: &str = "\0hidden:stamp.";
 /// the trash would have, in eight big-endian bytes. The marker that a rename leaves has none. The masters show it for an old version
 /// too, where it names the operation that has replaced that.
 pub const MARKER_OPERATION: &str = "\0hidden:operation";
+
+/// The attribute of a versioned directory with the latest time at which one of its deleted old versions was still current **[format]**.
+/// It has the milliseconds since 1970, in eight big-endian bytes. The masters set it from feature level 6 on.
+pub const VERSIONS_LOST_UNTIL: &str = "\0hidden:versions.lost-until";

@@ -181,7 +181,16 @@ fn entries_without_versions_come_back_under_their_old_paths() {
         r#"mkdir v/expired; echo old > v/expired/f; at=$(now); echo new | gabion upload -f - /v/expired/f
         gabion versions expire /v --after 1s
         until [ $(gabion versions list /v/expired | wc -l) = 2 ]; do sleep 0.1; done
+        gabion versions restore /v/expired --at $at --delete 2>&1 | grep 'may have expired'; [ $(cat v/expired/f) = new ]
+        gabion versions expire /v --after 30d
         gabion versions restore /v/expired --at $at --delete 2>&1 | grep 'may have expired'; [ $(cat v/expired/f) = new ]"#,
+    );
+    // So does a file whose version was deleted. One that is newer than that version goes.
+    run(
+        r#"mkdir v/deleted; echo old > v/deleted/f; at=$(now); echo new | gabion upload -f - /v/deleted/f
+        tick; echo later | gabion upload - /v/deleted/g; gabion versions rm --old /v/deleted
+        gabion versions restore /v/deleted --at $at --delete 2>&1 | grep 'been deleted'
+        [ $(cat v/deleted/f) = new ]; [ ! -e v/deleted/g ]"#,
     );
 }
 

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use gabion_protocol::access::hidden::MARKER_OPERATION;
+use gabion_protocol::access::hidden::{MARKER_OPERATION, VERSIONS_LOST_UNTIL};
 use gabion_protocol::messages::master::HistoryPart;
 use gabion_protocol::process::wall_ms;
 
@@ -209,10 +209,14 @@ impl Comparison<'_> {
             .stat(&root)
             .await?
             .and_then(|found| found.settings?.version_expiry_ms);
-        let expired_ms = expiry_ms.map_or(i64::MIN, |ms| wall_ms().saturating_sub_unsigned(ms));
+        // More versions may expire while they are listed, so the setting counts too.
+        let due_ms = expiry_ms.map_or(i64::MIN, |ms| wall_ms().saturating_sub_unsigned(ms));
+        let lost = self.read_mark(&root, VERSIONS_LOST_UNTIL).await?;
+        let lost_ms = <[u8; 8]>::try_from(lost.as_slice()).map_or(i64::MIN, i64::from_be_bytes);
+        let expired_ms = due_ms.max(lost_ms);
         if at_ms < expired_ms {
             self.warn(
-                "versions of that time may have expired, so a file that may have lost its version stays as it is",
+                "versions of that time may have expired or been deleted, so a file that may have lost its version stays as it is",
             );
         }
 

@@ -102,7 +102,7 @@ impl Comparison<'_> {
     }
 
     /// Returns the value of an attribute, or nothing if it is not set.
-    async fn read_mark(&self, path: &FsPath, name: &str) -> Result<Vec<u8>, Error> {
+    pub(super) async fn read_mark(&self, path: &FsPath, name: &str) -> Result<Vec<u8>, Error> {
         let filter = AttributeFilter::Named(vec![name.to_owned()]);
         let found = known(self.client.at(Ino::ROOT).no_symlinks().stat(path, filter).await)?;
         let value = found.as_ref().and_then(|found| found.attribute(name));

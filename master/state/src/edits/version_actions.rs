@@ -104,7 +104,7 @@ fn delete(tx: &mut Tx<'_>, slot: &Slot, found: &Found, bypass_governance: bool) 
     inodes::require(tx.rows(), slot.root, protection::right_to_destroy(tx))?;
     trash_guards::refuse_after_move(tx)?;
     retention::check_unlocked(tx, slot, &found.version, bypass_governance)?;
-    archive::destroy(tx, slot, found)?;
+    archive::delete(tx, slot, found)?;
     match slot::find(tx.rows(), &slot.path, None)? {
         Some(newest) if newest.version.is_old && !newest.version.is_marker => archive::make_current(tx, slot, &newest),
         Some(_) | None => Ok(()),

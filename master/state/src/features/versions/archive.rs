@@ -1,7 +1,8 @@
 //! Adds files to the archive, and takes them out. Its directories exist only while they hold a version.
 
+use gabion_protocol::access::hidden::VERSIONS_LOST_UNTIL;
 use gabion_protocol::ids::Ino;
-use gabion_protocol::limits::{COPY_EXTENTS_MAX, VERSION_EXTENTS_MAX};
+use gabion_protocol::limits::{ATTRIBUTES_BYTES_MAX, COPY_EXTENTS_MAX, VERSION_EXTENTS_MAX};
 use gabion_protocol::messages::master::{AuditAction, TrashCause, VERSIONS_DIRECTORY};
 use gabion_protocol::path::FsPath;
 
@@ -11,7 +12,7 @@ use crate::history::trail;
 use crate::namespace::totals::Weight;
 use crate::namespace::trash_rows::Departed;
 use crate::namespace::{audit, entries, trash_rows};
-use crate::store::key::{DentryKey, Inode, InodeKey, Version};
+use crate::store::key::{AttributesKey, DentryKey, Inode, InodeKey, Version};
 use crate::store::reply::{Refusal, VersionRefusal};
 use crate::store::tx::{ApplyError, Tx, if_allowed};
 
@@ -128,6 +129,30 @@ pub(crate) fn destroy(tx: &mut Tx<'_>, slot: &Slot, found: &Found) -> Result<(),
         weight,
     )?;
     Ok(entries::release(tx, found.ino, inode, &path)?)
+}
+
+/// Does what [`destroy`] does, and records in the versioned directory that the past is incomplete. A restore would otherwise take the
+/// next version for a new file, and remove it.
+pub(crate) fn delete(tx: &mut Tx<'_>, slot: &Slot, found: &Found) -> Result<(), ApplyError> {
+    if tx.is_upgraded() && found.version.is_old && !found.version.is_marker {
+        let inode = tx.require(&InodeKey(found.ino))?;
+        let archived = inode.last_place().and_then(|place| place.archived.as_ref());
+        let until_ms = archived.map(|(ms, _)| *ms).or(inode.changed_ms);
+        let mut attributes = tx.get(&AttributesKey(slot.root))?.unwrap_or_default();
+        let stored = attributes.extended.get(VERSIONS_LOST_UNTIL);
+        let stored_ms = stored
+            .and_then(|bytes| <[u8; 8]>::try_from(bytes.as_slice()).ok())
+            .map(i64::from_be_bytes);
+        if let Some(ms) = until_ms.filter(|ms| Some(*ms) > stored_ms) {
+            attributes
+                .extended
+                .insert(VERSIONS_LOST_UNTIL.to_owned(), ms.to_be_bytes().to_vec());
+            if attributes.bytes() <= ATTRIBUTES_BYTES_MAX {
+                tx.put_attributes(slot.root, attributes);
+            }
+        }
+    }
+    destroy(tx, slot, found)
 }
 
 /// Removes an old null version, which a new one replaces. No user has asked for that, so its content goes to the trash. It has its

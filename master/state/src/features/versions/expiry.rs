@@ -101,7 +101,7 @@ pub(crate) fn apply(tx: &mut Tx<'_>, versions: &[Ino], wall_ms: i64) -> Result<O
             && !mirror_guard::is_read_only(tx.rows(), slot.root)?
         {
             let is_symlink = inode.is_symlink();
-            archive::destroy(
+            archive::delete(
                 tx,
                 &slot,
                 &Found {
