@@ -223,6 +223,32 @@ fn an_interrupted_restore_keeps_the_times_of_directories() {
 }
 
 #[test]
+fn an_interrupted_restore_continues_by_the_same_number() {
+    let cluster = Cluster::plan().masters(1).start();
+    put(&cluster, "/d/unwanted", "text");
+    gabion(&cluster, "rm /d/unwanted");
+    put(&cluster, "/d/sub/f", "text");
+    let mut access = cluster.access();
+    access.key_file = cluster.path().join("operator.key");
+    let number = cluster.runtime().block_on(Box::pin(async {
+        let (client, path) = (connect(&access).await, fs_path("/d"));
+        let ino = client.stat(&path).await.unwrap().ino;
+        for path in ["/d/sub/f", "/d/sub", "/d"].map(fs_path) {
+            let names = client.at(Ino::ROOT);
+            names.move_to_trash(&path, ChangeOptions::default()).await.unwrap();
+        }
+        let which = Removals::With(ino);
+        interrupt(&client, &Source::Removals { path, which }, &Options::default(), 1).await;
+        ino.0
+    }));
+    assert!(cluster.names("/d").is_empty());
+    gabion(&cluster, &format!("trash restore -r {number}"));
+    assert_eq!(cluster.names("/d"), ["sub"]);
+    assert_eq!(gabion(&cluster, "cat /d/sub/f"), "text");
+    cluster.assert_clean();
+}
+
+#[test]
 fn a_forced_restore_continues_after_an_interruption_and_can_then_be_undone() {
     let cluster = Cluster::plan().masters(1).start();
     let mut access = cluster.access();

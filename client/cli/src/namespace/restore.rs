@@ -2,7 +2,7 @@
 
 use gabion_client::procedures::restore::{self, Act, Choice, Options, Removals, Report, Source};
 use gabion_client::terminal::{Failure, Output, Tally, text, time};
-use gabion_client::{FsPath, TrashRef};
+use gabion_client::{Error, FsPath, Ino, TrashRef};
 
 use crate::args::history::versions;
 use crate::args::{Restoring, SnapshotRestore, TrashRestore};
@@ -59,7 +59,7 @@ pub(crate) async fn from_trash(context: &Context, restore: TrashRestore) -> Resu
                 which,
             },
             TrashRef::Ino(ino) if restore.recursive => {
-                let path = context.client.trash_entry(what).await?.path;
+                let path = path_of(context, *ino).await?;
                 Source::Removals {
                     path,
                     which: Removals::With(*ino),
@@ -81,6 +81,17 @@ pub(crate) async fn from_trash(context: &Context, restore: TrashRestore) -> Resu
     finish(tally, "path", "restored")
 }
 
+/// Returns the path of the entry `ino` of the trash. An interrupted restore may have brought back that directory already.
+async fn path_of(context: &Context, ino: Ino) -> Result<FsPath, Error> {
+    match context.client.trash_entry(&TrashRef::Ino(ino)).await {
+        Err(error) if error.is_not_found() => {
+            let report = context.client.at(ino).quota(&FsPath::root()).await;
+            report.ok().map(|report| report.path).ok_or(error)
+        }
+        found => found.map(|entry| entry.path),
+    }
+}
+
 /// Returns the path that `--to` means for `what`. An existing directory gets a single entry under its old name.
 async fn destination(context: &Context, what: &TrashRef, restore: &TrashRestore) -> Result<Option<FsPath>, Failure> {
     let Some(to) = &restore.to else { return Ok(None) };
@@ -91,10 +102,7 @@ async fn destination(context: &Context, what: &TrashRef, restore: &TrashRestore)
         TrashRef::Path(path) => path.clone(),
         _ => context.client.trash_entry(what).await?.path,
     };
-    Ok(Some(
-        to.join(path.name().unwrap_or_default())
-            .map_err(gabion_client::Error::from)?,
-    ))
+    Ok(Some(to.join(path.name().unwrap_or_default()).map_err(Error::from)?))
 }
 
 async fn run(

@@ -173,7 +173,9 @@ impl Comparison<'_> {
             (None, Removals::All | Removals::Since(_)) => {}
         }
         let versions = self.removed_versions(which, &mut removals, continued.as_ref()).await?;
-        let begun = Undoing::new(which, &removals, &versions).filter(|_| self.keeps_choice());
+        let is_top = |(entry, _): &Removal| named == Some(entry.id.ino) && entry.entry.is_directory();
+        let spends_number = is_gone && removals.len() + versions.len() > 1 && removals.iter().any(is_top);
+        let begun = Undoing::new(which, &removals, &versions).filter(|_| self.keeps_choice(spends_number));
         let records = Vec::from_iter(removals.extract_if(.., |(entry, _)| is_directory_record(entry)));
         self.follow_renames(&mut removals).await?;
         if let Some(undoing) = &continued {

@@ -1,7 +1,8 @@
 //! Lets a forced restore from the trash continue after an interruption.
 //!
 //! Such a restore takes entries out of the trash and puts others in, so a second run would choose differently. It therefore keeps its
-//! choice in a hidden attribute of its root until it is complete.
+//! choice in a hidden attribute of its root until it is complete. So does the restore of a directory by its number, which the trash
+//! forgets in the first step.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -97,8 +98,9 @@ impl Undoing {
 }
 
 impl Comparison<'_> {
-    pub(super) fn keeps_choice(&self) -> bool {
-        self.options.force && self.is_in_place() && self.client.is_upgraded()
+    /// Returns whether the root keeps the choice. `spends_number` says that the request may name an entry which leaves the trash first.
+    pub(super) fn keeps_choice(&self, spends_number: bool) -> bool {
+        (self.options.force || spends_number) && self.is_in_place() && self.client.is_upgraded()
     }
 
     /// Returns the value of an attribute, or nothing if it is not set.
@@ -111,7 +113,7 @@ impl Comparison<'_> {
 
     /// Returns the choice of an unfinished restore with the same request, unless its entries have expired.
     pub(super) async fn unfinished_choice(&self, which: Removals) -> Result<Option<Undoing>, Error> {
-        if !self.keeps_choice() {
+        if !self.keeps_choice(matches!(which, Removals::With(_))) {
             return Ok(None);
         }
         let found = serde_json::from_slice::<Undoing>(&self.read_mark(&self.source, UNDOING).await?).ok();
