@@ -46,7 +46,11 @@ mod tests {
         let sent = WireError::new(ErrorCode::NotFound, "gone: for good").in_step("cannot list /a");
         assert_eq!(decode(&encode(&sent)), Ok(sent));
         for (message, step, reason) in [
-            ("cannot list /a: gone: for good", Some("cannot list /a"), "gone: for good"),
+            (
+                "cannot list /a: gone: for good",
+                Some("cannot list /a"),
+                "gone: for good",
+            ),
             ("cannot list /a", Some("cannot list /a"), "cannot list /a"),
             ("m1: cannot list /a", None, "m1: cannot list /a"),
         ] {
