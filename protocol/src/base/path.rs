@@ -103,7 +103,15 @@ impl FsPath {
     /// Returns whether the path leads into a snapshot, where nothing can be written.
     #[must_use]
     pub fn is_in_snapshot(&self) -> bool {
-        self.names().any(|name| name == SNAPSHOT_DIRECTORY)
+        self.has_name(SNAPSHOT_DIRECTORY)
+    }
+
+    /// Returns whether `name` is one of the names of this path.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_name(&self, name: &str) -> bool {
+        // Every command asks this several times, and a search is much faster than splitting the path.
+        self.0.contains(name) && self.names().any(|own| own == name)
     }
 
     /// Returns the path of `name` in this directory.

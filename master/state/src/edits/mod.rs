@@ -50,6 +50,8 @@ struct Target {
     path: Option<FsPath>,
     /// The inode that is there.
     found: Option<Ino>,
+    /// The directory in which the name is free.
+    free_in: Option<Ino>,
 }
 
 /// What an edit has done.
@@ -102,6 +104,8 @@ pub(crate) fn apply(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, wall_ms: i
         restores::prepare_undo(tx, edit, path)?;
     }
     tx.command.edit.original = Original::among(&edit.options.attributes.changes);
+    let takes_name = matches!(edit.action, EditAction::CreateFile { .. } | EditAction::Rename { .. });
+    tx.command.edit.free_in = target.free_in.filter(|_| takes_name);
     let mut applied = act(tx, session, edit, &target, wall_ms)?;
     if let Some((file, path)) = kept {
         applied.is_kept_open = stays_open(tx, file, path)?;
@@ -157,6 +161,7 @@ fn target(tx: &Tx<'_>, session: SessionId, edit: &Edit) -> Result<Target, ApplyE
                     return Ok(Target {
                         path: None,
                         found: Some(edit.base),
+                        free_in: None,
                     });
                 }
                 path => path?,
@@ -204,6 +209,7 @@ fn target(tx: &Tx<'_>, session: SessionId, edit: &Edit) -> Result<Target, ApplyE
     Ok(Target {
         path: Some(way.path),
         found,
+        free_in: way.free_in,
     })
 }
 

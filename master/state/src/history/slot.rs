@@ -287,7 +287,7 @@ pub(crate) fn find(rows: &dyn Rows, path: &FsPath, id: Option<VersionId>) -> Res
 
 /// Refuses a change at `path` if that leads into an archive.
 pub(crate) fn refuse_archive(rows: &dyn Rows, path: &FsPath) -> Result<(), ApplyError> {
-    if path.names().any(|name| name == VERSIONS_DIRECTORY)
+    if path.has_name(VERSIONS_DIRECTORY)
         && Slot::of(rows, path)?.is_some_and(|slot| slot.is_in_archive())
     {
         return Err(VersionRefusal::ReadOnly.into());

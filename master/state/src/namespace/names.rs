@@ -113,8 +113,8 @@ fn existing(tx: &Tx<'_>, path: &FsPath) -> Result<Option<Outcome>, ApplyError> {
 /// Renames a file, directory or symlink. With `replace`, the target may exist, by the rules of rename(2).
 pub(crate) fn rename(tx: &mut Tx<'_>, from: &FsPath, to: &FsPath, replace: bool) -> Result<Outcome, ApplyError> {
     let origin = symlinks::walk_writable(tx.rows(), from, FinalSymlink::Keep, Need::Name)?;
-    let destination = symlinks::walk_writable(tx.rows(), to, FinalSymlink::Keep, Need::Name)?;
-    let (from, to) = (&origin.path, &destination.path);
+    let (to, free_in) = symlinks::resolve_new_name(tx, to, FinalSymlink::Keep)?;
+    let (from, to) = (&origin.path, &to);
     let Some((above, name)) = to.parent_and_name().filter(|_| !from.is_root()) else {
         return Err(Refusal::Root.into());
     };
@@ -128,7 +128,7 @@ pub(crate) fn rename(tx: &mut Tx<'_>, from: &FsPath, to: &FsPath, replace: bool)
     if source.directory && from.holds(to) {
         return Err(Refusal::IntoItself.into());
     }
-    let parent = match destination.free_in {
+    let parent = match free_in {
         Some(parent) => parent,
         None => find_directory(tx.rows(), &above)?,
     };
@@ -152,9 +152,9 @@ pub(crate) fn rename(tx: &mut Tx<'_>, from: &FsPath, to: &FsPath, replace: bool)
         return Err(Refusal::PathsTooLong.into());
     }
     trash_guards::note_move(tx, from, to)?;
-    link(tx, parent, name, source.ino, inode)?;
+    let inode = link(tx, parent, name, source.ino, inode)?;
     audit::record(tx, AuditAction::Rename, (from, Some(to)), weight)?;
-    answer(tx, to, source.ino)
+    Ok(Outcome::Entry(lookup::entry(tx.rows(), name, source.ino, &inode)?))
 }
 
 /// Removes the target of a rename, if the rules of rename(2) allow that.

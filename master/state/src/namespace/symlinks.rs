@@ -38,7 +38,7 @@ use crate::history::{self, slot};
 use crate::store::key::{Body, Dentry, DentryKey, InodeKey, Revision};
 use crate::store::reply::Refusal;
 use crate::store::rows::{Rows, Symlinks};
-use crate::store::tx::ApplyError;
+use crate::store::tx::{ApplyError, Tx};
 
 /// How a symlink at the end of a path is treated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -162,6 +162,18 @@ pub(crate) fn walk_writable(
     match way.path.is_in_snapshot() {
         true => Err(Refusal::InSnapshot { path: way.path }.into()),
         false => Ok(way),
+    }
+}
+
+/// Resolves the path at which a command puts an entry. Also returns its directory if the name is free there.
+pub(crate) fn resolve_new_name(
+    tx: &mut Tx<'_>,
+    path: &FsPath,
+    last: FinalSymlink,
+) -> Result<(FsPath, Option<Ino>), ApplyError> {
+    match tx.command.edit.free_in.take() {
+        Some(directory) => Ok((path.clone(), Some(directory))),
+        None => walk_writable(tx.rows(), path, last, Need::Name).map(|way| (way.path, way.free_in)),
     }
 }
 

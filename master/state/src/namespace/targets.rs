@@ -6,7 +6,7 @@ use gabion_protocol::path::FsPath;
 
 use super::names;
 use super::permissions::{self, Origin};
-use super::symlinks::{self, FinalSymlink, ResolvedPath};
+use super::symlinks::{self, FinalSymlink};
 use crate::access::inodes;
 use crate::access::paths::Need;
 use crate::history::lookup;
@@ -66,7 +66,7 @@ pub(crate) fn prepare_new(
 
 /// Frees the name at `place`, and returns what a new entry there would inherit from.
 pub(crate) fn clear(tx: &mut Tx<'_>, place: Place<'_>, wall_ms: i64) -> Result<(Origin, FsPath), ApplyError> {
-    let ResolvedPath { path, free_in, .. } = symlinks::walk_writable(tx.rows(), place.path, place.last, Need::Name)?;
+    let (path, free_in) = symlinks::resolve_new_name(tx, place.path, place.last)?;
     if let Some(parent) = free_in {
         return Ok((Origin::free_in(parent), path));
     }

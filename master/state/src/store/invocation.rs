@@ -61,6 +61,8 @@ pub(crate) struct CurrentEdit {
     pub(crate) chosen_ino: Option<Ino>,
     /// The original of the new version, if that version is imported.
     pub(crate) original: Option<Original>,
+    /// The directory in which the edit has found its name free. The action then need not walk the path again.
+    pub(crate) free_in: Option<Ino>,
 }
 
 /// A version in another store, of which an edit imports a copy.
