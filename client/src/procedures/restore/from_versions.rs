@@ -323,7 +323,9 @@ impl Comparison<'_> {
                     return Ok(());
                 };
                 let version = match which {
-                    Removals::Since(at_ms) if force => pick(versions, at_ms, false).0.or(is_removed.then_some(before)),
+                    Removals::Since(at_ms) if force => {
+                        pick(versions, at_ms, false).0.or_else(|| is_removed.then_some(before))
+                    }
                     _ => (is_removed || force && operation(change).is_some()).then_some(before),
                 };
                 if let Some(version) = version.filter(|version| is_old(version)) {

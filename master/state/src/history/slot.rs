@@ -287,9 +287,7 @@ pub(crate) fn find(rows: &dyn Rows, path: &FsPath, id: Option<VersionId>) -> Res
 
 /// Refuses a change at `path` if that leads into an archive.
 pub(crate) fn refuse_archive(rows: &dyn Rows, path: &FsPath) -> Result<(), ApplyError> {
-    if path.has_name(VERSIONS_DIRECTORY)
-        && Slot::of(rows, path)?.is_some_and(|slot| slot.is_in_archive())
-    {
+    if path.has_name(VERSIONS_DIRECTORY) && Slot::of(rows, path)?.is_some_and(|slot| slot.is_in_archive()) {
         return Err(VersionRefusal::ReadOnly.into());
     }
     Ok(())
