@@ -91,7 +91,7 @@ fn a_copy_of_one_version_pins_nothing_and_notices_a_replacement() {
     let mut client = Client::new(&machine, 1);
     grow(&mut machine, &mut client, BATCH_ROWS_MAX + 500);
     let ino = read::stat(&machine.rows, &path("/f")).unwrap().ino;
-    let generation = key::require(&machine.rows, &key::InodeKey(ino)).unwrap().generation;
+    let generation = key::require(&machine.rows, &InodeKey(ino)).unwrap().generation;
     let upload = client.open(&mut machine, "/copy", 0);
     let part = |offset| ClientCommand::CopyExtents {
         upload: upload.ino,
