@@ -4,7 +4,7 @@
 //! One command copies a limited number of extents. For more, the client opens an upload, to which each command appends
 //! a part. The first part adds a snapshot reference for the whole namespace, as a snapshot of the root would, and all
 //! parts are copied as of its revision. So clients that write, rename or remove files meanwhile change nothing of the
-//! copy, and are not hindered. A copy that names the version of its source from the start needs no such reference.
+//! copy, and are not hindered. A single source that fits into one part needs no such reference.
 //!
 //! Invariants: each extent that is copied adds one reference to its chunk; a copy appears complete, in one entry, and
 //! shows its sources as of one revision; the snapshot reference is removed with its upload.
@@ -181,13 +181,15 @@ pub(crate) fn copy_range(
 }
 
 /// Returns the revision as of which all parts of an upload are copied. The first part adds a snapshot reference for it, which
-/// recalls every delegation. Parts that name their `version` can do without that, and are copied from the live file.
-fn moment(tx: &mut Tx<'_>, upload: Ino, version: Option<FileVersion>) -> Result<Option<Revision>, ApplyError> {
+/// recalls every delegation. If the upload has an `only` source that fits into one part, that is copied from the live file instead.
+fn moment(tx: &mut Tx<'_>, upload: Ino, only: Option<&FsPath>) -> Result<Option<Revision>, ApplyError> {
     let row = FileCopyKey(upload);
     if let Some(copy) = tx.get(&row)? {
         return Ok(Some(copy.moment));
     }
-    if version.is_some() && tx.is_upgraded() {
+    if let Some(path) = only.filter(|_| tx.is_upgraded())
+        && source(tx.rows(), path, None)?.content.extents <= BATCH_ROWS_MAX as u64
+    {
         return Ok(None);
     }
     room::require_for_copy(tx)?;
@@ -231,7 +233,8 @@ pub(crate) fn add_part(
     version: Option<FileVersion>,
 ) -> Result<Outcome, ApplyError> {
     let (inode, mut upload) = owner.claim(tx)?;
-    let moment = moment(tx, owner.upload, version)?;
+    // Only the copy of a single file names a version in its first part.
+    let moment = moment(tx, owner.upload, version.map(|_| path))?;
     let source = source(tx.rows(), path, moment)?;
     let found = FileVersion {
         ino: source.ino,

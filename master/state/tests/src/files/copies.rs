@@ -86,32 +86,29 @@ fn a_file_of_many_extents_is_copied_in_steps_as_it_was() {
 
 /// A snapshot reference for the root would recall the delegations of all mounts.
 #[test]
-fn a_copy_of_one_version_pins_nothing_and_notices_a_replacement() {
-    let mut machine = Machine::new();
-    let mut client = Client::new(&machine, 1);
-    grow(&mut machine, &mut client, BATCH_ROWS_MAX + 500);
-    let ino = read::stat(&machine.rows, &path("/f")).unwrap().ino;
-    let generation = key::require(&machine.rows, &InodeKey(ino)).unwrap().generation;
-    let upload = client.open(&mut machine, "/copy", 0);
-    let part = |offset| ClientCommand::CopyExtents {
-        upload: upload.ino,
-        generation: upload.generation,
-        source: path("/f"),
-        offset,
-        version: Some(FileVersion { ino, generation }),
-    };
-    let Ok(Outcome::Copied { next, more: true, .. }) = client.run(&mut machine, part(0)) else {
-        panic!("the first part is refused, or is the only one");
-    };
-    assert!(
-        key::get(&machine.rows, &key::FileCopyKey(upload.ino))
-            .unwrap()
-            .is_none()
-    );
-    client.put(&mut machine, "/new", 1);
-    client.run(&mut machine, rename("/new", "/f", true)).unwrap();
-    assert_eq!(client.refused(&mut machine, part(next)), ErrorCode::Conflict);
-    machine.check();
+fn a_copy_of_one_version_pins_the_tree_only_if_it_has_several_parts() {
+    for (extents, has_parts) in [(BATCH_ROWS_MAX, false), (BATCH_ROWS_MAX + 500, true)] {
+        let mut machine = Machine::new();
+        machine.apply(&Command::SetLevel { level: LEVEL_KNOWN }).0.unwrap();
+        let mut client = Client::new(&machine, 1);
+        grow(&mut machine, &mut client, extents);
+        let ino = read::stat(&machine.rows, &path("/f")).unwrap().ino;
+        let generation = key::require(&machine.rows, &InodeKey(ino)).unwrap().generation;
+        let upload = client.open(&mut machine, "/copy", 0);
+        let part = |generation| ClientCommand::CopyExtents {
+            upload: upload.ino,
+            generation: upload.generation,
+            source: path("/f"),
+            offset: 0,
+            version: Some(FileVersion { ino, generation }),
+        };
+        assert_eq!(client.refused(&mut machine, part(generation + 1)), ErrorCode::Conflict);
+        let copied = client.run(&mut machine, part(generation)).unwrap();
+        assert!(matches!(copied, Outcome::Copied { more, .. } if more == has_parts));
+        let pin = key::get(&machine.rows, &key::FileCopyKey(upload.ino)).unwrap();
+        assert_eq!(pin.is_some(), has_parts);
+        machine.check();
+    }
 }
 
 /// What is copied in steps is of one moment, whatever is written, renamed or removed meanwhile, and nobody is hindered
