@@ -281,7 +281,10 @@ impl Tree {
         let room = |path: &&String| {
             let node = &expected.0[*path];
             let version = found.0.get(*path).filter(|_| !files.insert(node.id));
-            node.length().max(version.map_or(0, |old| old.length())) as u64
+            // A replaced file that has another name counts both there and as a version.
+            let replaced = found.0.get(*path).filter(|old| old.id != node.id);
+            let linked = replaced.filter(|old| expected.names(old.id).next().is_some());
+            (node.length().max(version.map_or(0, |old| old.length())) + linked.map_or(0, |old| old.length())) as u64
         };
         let new_bytes = new.iter().map(room).sum();
         // The archive of versions repeats the directories, and is one itself. A name may leave a version, a delete marker, and a
