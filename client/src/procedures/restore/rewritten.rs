@@ -1,15 +1,9 @@
-//! Keeps the hard links of a file whose content was replaced in place. This does no I/O.
+//! Finds the hard links of a file whose content was replaced in place. This does no I/O.
 //!
 //! The trash has the old content under one name only. The entries of the other names may have the newer content, so they stay there.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gabion_protocol::permissions::Permissions;
-
-use super::comparison::Origin;
-use super::from_trash::Removal;
-use super::steps::Link;
-use super::{Act, Step};
 use crate::{FsPath, Ino, TrashCause, TrashEntry};
 
 /// A file that gets its old content back, and of which other names come back too.
@@ -40,14 +34,14 @@ fn is_record(entry: &TrashEntry) -> bool {
 }
 
 /// Returns the names that files have lost in `removals`.
-pub(super) fn lost_names(removals: &[Removal]) -> BTreeSet<(Ino, FsPath)> {
+pub(super) fn lost_names<T>(removals: &[(TrashEntry, T)]) -> BTreeSet<(Ino, FsPath)> {
     let entries = removals.iter().map(|(entry, _)| entry);
     let lost = entries.filter(|entry| !is_content(entry) && !is_record(entry));
     lost.map(|entry| (content_of(entry).0, entry.path.clone())).collect()
 }
 
 /// Returns the rewritten files among the `chosen` entries.
-pub(super) fn find(chosen: &BTreeMap<FsPath, Removal>, lost: &BTreeSet<(Ino, FsPath)>) -> Vec<Rewritten> {
+pub(super) fn find<T>(chosen: &BTreeMap<FsPath, (TrashEntry, T)>, lost: &BTreeSet<(Ino, FsPath)>) -> Vec<Rewritten> {
     let mut files = BTreeMap::<Ino, Vec<&TrashEntry>>::new();
     for (entry, _) in chosen.values() {
         if entry.entry.is_file() && !is_record(entry) {
@@ -71,37 +65,4 @@ pub(super) fn find(chosen: &BTreeMap<FsPath, Removal>, lost: &BTreeSet<(Ino, FsP
         }
     }
     found
-}
-
-/// Returns the permissions that each file gets from one of the `steps`.
-pub(super) fn permissions(steps: &[Step]) -> BTreeMap<FsPath, Permissions> {
-    let mut found = BTreeMap::new();
-    for step in steps {
-        if let (Act::Copy, Some(wanted)) = (step.act, step.wanted.as_deref()) {
-            found.insert(step.path.clone(), Permissions::of(wanted));
-        }
-    }
-    found
-}
-
-/// Changes `steps` so that each key of `links` becomes a hard link of its value.
-pub(super) fn link(steps: Vec<Step>, links: &BTreeMap<FsPath, FsPath>) -> Vec<Step> {
-    let (firsts, mut changed) = (BTreeSet::from_iter(links.values()), Vec::new());
-    for mut step in steps {
-        let waits_for_link = matches!(&step.link, Some(Link::Restored(other)) if links.contains_key(other));
-        if waits_for_link || firsts.contains(&step.path) {
-            step.link = None;
-        }
-        if let (Act::Copy, Some(first)) = (step.act, links.get(&step.path)) {
-            // A new name replaces nothing.
-            if let Some(present) = step.present.take() {
-                let mut removal = Step::new(Act::Remove, &step.path, Some(&*present));
-                removal.is_late = step.is_late;
-                changed.push(removal);
-            }
-            (step.origin, step.link) = (Origin::Described, Some(Link::Restored(first.clone())));
-        }
-        changed.push(step);
-    }
-    changed
 }

@@ -1,12 +1,12 @@
 //! Decides what a restore does with each pair of a [`Comparison`]. This does no I/O.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_protocol::permissions::{Guard, Permissions};
 
+use super::Restore;
 use super::comparison::{Comparison, Old, Origin, Pair, Replaces, above, is_setting, is_unfinished, links, rebase};
 use super::narrowing::{Narrowing, set_permissions};
-use super::{Restore, rewritten};
 use crate::{ChangeOptions, Entry, Error, ErrorCode, FsPath, Ino, Metadata};
 
 /// The rules that delete a bucket's objects. They come back only if the bucket had them to the end.
@@ -308,7 +308,7 @@ impl<'a> Planner<'a> {
     /// Links the other names of each rewritten file to its old content, unless that would give somebody access.
     fn link_rewritten(&mut self) -> Result<(), Error> {
         let (of, mut firsts) = (self.of, BTreeMap::new());
-        let permissions = rewritten::permissions(&self.restore.steps);
+        let permissions = copied_permissions(&self.restore.steps);
         for one in &of.rewritten {
             let first = rebase(&one.path, &of.source, &of.target)?;
             let (Some(pair), Some(shared)) = (of.pairs.get(&first), permissions.get(&first)) else {
@@ -328,7 +328,7 @@ impl<'a> Planner<'a> {
                 }
             }
         }
-        self.restore.steps = rewritten::link(std::mem::take(&mut self.restore.steps), &firsts);
+        self.restore.steps = with_links(std::mem::take(&mut self.restore.steps), &firsts);
         Ok(())
     }
 
@@ -557,4 +557,37 @@ impl<'a> Planner<'a> {
         self.narrowing.warn(self.of);
         self.restore
     }
+}
+
+/// Returns the permissions that each file gets from one of the `steps`.
+fn copied_permissions(steps: &[Step]) -> BTreeMap<FsPath, Permissions> {
+    let mut found = BTreeMap::new();
+    for step in steps {
+        if let (Act::Copy, Some(wanted)) = (step.act, step.wanted.as_deref()) {
+            found.insert(step.path.clone(), Permissions::of(wanted));
+        }
+    }
+    found
+}
+
+/// Changes `steps` so that each key of `links` becomes a hard link of its value.
+fn with_links(steps: Vec<Step>, links: &BTreeMap<FsPath, FsPath>) -> Vec<Step> {
+    let (firsts, mut changed) = (BTreeSet::from_iter(links.values()), Vec::new());
+    for mut step in steps {
+        let waits_for_link = matches!(&step.link, Some(Link::Restored(other)) if links.contains_key(other));
+        if waits_for_link || firsts.contains(&step.path) {
+            step.link = None;
+        }
+        if let (Act::Copy, Some(first)) = (step.act, links.get(&step.path)) {
+            // A new name replaces nothing.
+            if let Some(present) = step.present.take() {
+                let mut removal = Step::new(Act::Remove, &step.path, Some(&*present));
+                removal.is_late = step.is_late;
+                changed.push(removal);
+            }
+            (step.origin, step.link) = (Origin::Described, Some(Link::Restored(first.clone())));
+        }
+        changed.push(step);
+    }
+    changed
 }
