@@ -140,7 +140,7 @@ impl Attempts {
             if !failure.is_final {
                 self.client.masters.report_failure(report).await;
             }
-            let mut error = self.tried.add_to(failure.error);
+            let mut error = self.tried.add_to(*failure.error);
             if is_cut_off {
                 "the chunkservers are not responding to this client".clone_into(&mut error.message);
                 error.step = None;

@@ -24,7 +24,7 @@ pub(super) type Probing<'a> = BoxFuture<'a, Vec<ProbeResult>>;
 /// Why a chain was given up.
 #[derive(Debug)]
 pub(super) struct Failure {
-    pub(super) error: WireError,
+    pub(super) error: Box<WireError>,
     /// Chunkservers to avoid.
     pub(super) blame: Vec<ServerId>,
     /// The hop that has failed, if both of its ends are alive.
@@ -43,7 +43,7 @@ impl Failure {
 
     fn blaming(blame: Vec<ServerId>, error: WireError) -> Self {
         Self {
-            error,
+            error: Box::new(error),
             blame,
             hop: None,
             is_final: false,
