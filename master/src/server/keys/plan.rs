@@ -54,16 +54,17 @@ pub(super) fn describe(rows: &dyn Rows, by: &Identity, change: &KeyChange) -> Re
     let (known, default) = (keys::all(rows)?, keys::policy(rows)?.unwrap_or_default().default);
     let mut plan = KeyPlan::default();
     let is_known_person = matches!(change, KeyChange::RevokePerson(name) if !holders(rows, name)?.is_empty());
-    for KeyEffect { holder, old, new } in &effects {
-        let name = &holder.id;
+    for effect in &effects {
+        let KeyEffect { holder, old, new, .. } = effect;
+        let (name, is_change) = (&holder.id, old != new || !effect.items.is_empty());
+        let is_known_guest = holder.is_guest() && (*old != KeyRestriction::default() || !effect.items.is_empty());
         let namesakes = keys::namesakes(rows, holder)?;
         if let Some((issuer, _)) = split_delegate(name) {
             let (role, id) = (Role::Client, issuer.to_owned());
             let warning = delegated(rows, &Identity { role, id }, change, &known)?;
             plan.warnings
                 .extend(warning.filter(|_| namesakes.is_empty() && guest_home(name).is_none()));
-        } else if !is_known_person && namesakes.is_empty() && !(holder.is_guest() && *old != KeyRestriction::default())
-        {
+        } else if !is_known_person && namesakes.is_empty() && !is_known_guest {
             plan.warnings.extend(unused(holder, &known));
         }
         for guest in namesakes
@@ -81,7 +82,7 @@ pub(super) fn describe(rows: &dyn Rows, by: &Identity, change: &KeyChange) -> Re
             ));
         }
         match change {
-            KeyChange::Grant { path, right, .. } if old != new => {
+            KeyChange::Grant { path, right, .. } if is_change => {
                 plan.changes.push(match history_of(path) {
                     Some(directory) => format!("{name} can read everything that {directory} has held, in the snapshots, the old versions and the trash of the directories above it"),
                     None => format!("{name} gets {right} access to {path}"),
@@ -92,19 +93,19 @@ pub(super) fn describe(rows: &dyn Rows, by: &Identity, change: &KeyChange) -> Re
                     ));
                 }
             }
-            KeyChange::Withdraw { path, .. } if old != new => {
+            KeyChange::Withdraw { path, .. } if is_change => {
                 plan.changes.push(match history_of(path) {
                     Some(directory) => format!("{name} loses the history of {directory}"),
                     None => format!("{name} loses the grant on {path}"),
                 });
             }
-            KeyChange::Revoke(_) | KeyChange::RevokePerson(_) if old != new => {
+            KeyChange::Revoke(_) | KeyChange::RevokePerson(_) if is_change => {
                 plan.changes
                     .push(format!("the key for {holder} stops working permanently"));
             }
             _ => {}
         }
-        if guest_home(name).is_some() && old != new && !matches!(change, KeyChange::Grant { .. }) {
+        if guest_home(name).is_some() && is_change && !matches!(change, KeyChange::Grant { .. }) {
             plan.warnings.push(format!("a failback repeats this at the site of {name}, and also withdraws a wider grant that this one comes from"));
         }
         if let KeyChange::Withdraw { path, .. } = change

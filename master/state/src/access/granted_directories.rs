@@ -117,6 +117,39 @@ fn bind(tx: &mut Tx<'_>, path: &FsPath, holder: &Identity, binding: Option<Bindi
     Ok(())
 }
 
+/// Returns the inodes to which the grant of `holder` on `path` is bound, unless it awaits a directory.
+pub(crate) fn bound_inodes(rows: &dyn Rows, path: &FsPath, holder: &Identity) -> Result<Option<Vec<Ino>>, RowsError> {
+    let mut granted = key::get(rows, &GrantedPathKey::of(path))?.unwrap_or_default().0;
+    Ok(match granted.remove(&holder.id) {
+        Some(Binding::Bound { inodes, .. }) => Some(inodes),
+        _ => None,
+    })
+}
+
+/// Binds the grant that `holder` has just got on `path` to `inodes`, instead of what is there. A [`review`] must follow.
+pub(crate) fn rebind(tx: &mut Tx<'_>, path: &FsPath, holder: &Identity, inodes: Vec<Ino>) -> Result<(), RowsError> {
+    let arrived = present_since(tx.rows(), path)?.map_or_else(|| tx.moment().0, |(_, since)| since);
+    let displaced = vec![(0, arrived)];
+    bind(tx, path, holder, Some(Binding::Bound { inodes, displaced }))
+}
+
+/// Suspends the grants on the directories below `top`, because those are about to stand for the directories of another site.
+pub(crate) fn suspend_below(tx: &mut Tx<'_>, top: &FsPath) -> Result<(), RowsError> {
+    let prefix = GrantedPathKey::of(top).encode();
+    for (row, mut granted) in key::scan_prefix::<GrantedPathKey>(tx.rows(), &prefix, usize::MAX)? {
+        let path = row.path()?;
+        if history_of(&path).unwrap_or(path) != *top {
+            for binding in granted.0.values_mut() {
+                if let Binding::Bound { inodes, .. } = binding {
+                    inodes.clear();
+                }
+            }
+            tx.put(&row, &granted);
+        }
+    }
+    review(tx, top)
+}
+
 /// Binds the grants of the previous release. One that has lost its directory is suspended, because nobody knows which one that was.
 pub(crate) fn bind_existing(tx: &mut Tx<'_>) -> Result<(), RowsError> {
     for (KeyRestrictionKey(holder), restriction) in key::scan_prefix(tx.rows(), KeyRestrictionKey::ALL, usize::MAX)? {
@@ -200,7 +233,7 @@ pub(crate) fn follow_changes(tx: &mut Tx<'_>) -> Result<(), RowsError> {
 }
 
 /// Compares the grants at and below `top` with the directories that have their paths.
-fn review(tx: &mut Tx<'_>, top: &FsPath) -> Result<(), RowsError> {
+pub(crate) fn review(tx: &mut Tx<'_>, top: &FsPath) -> Result<(), RowsError> {
     let prefix = GrantedPathKey::of(top).encode();
     for (row, old) in key::scan_prefix::<GrantedPathKey>(tx.rows(), &prefix, usize::MAX)? {
         let path = row.path()?;

@@ -15,7 +15,9 @@ use crate::cluster::events::{self, HealthChange};
 use crate::features::locks::holders;
 use crate::history::lookup;
 use crate::migrate::levels::{Added, predates};
-use crate::store::key::{self, AccessPolicyKey, Key as _, KeyOnly, KeyRestriction, RevokedPersonKey, SuspensionKey};
+use crate::store::key::{
+    self, AccessPolicyKey, Key as _, KeyOnly, KeyRestriction, RevokedPersonKey, SuspensionKey, Taken, TakenKey,
+};
 use crate::store::reply::{MirrorRefusal, Outcome, Refusal};
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::{ApplyError, Tx, at_most};
@@ -29,6 +31,8 @@ pub struct KeyEffect {
     pub old: KeyRestriction,
     /// The restrictions after it.
     pub new: KeyRestriction,
+    /// The changed rows of a guest's grants that do not apply yet.
+    pub items: Vec<(TakenKey, Taken)>,
 }
 
 /// Makes `change` for the operator `by`, and stores `event` if anything has changed.
@@ -36,7 +40,12 @@ pub(crate) fn apply(tx: &mut Tx<'_>, by: &Identity, change: &KeyChange, event: &
     let old_policy = keys::policy(tx.rows())?.unwrap_or_default();
     let (mut policy, mut has_changed) = (old_policy, false);
     let is_revocation = matches!(change, KeyChange::Revoke(_) | KeyChange::RevokePerson(_));
-    for KeyEffect { holder, old, new } in effects(tx.rows(), by, change)? {
+    for effect in effects(tx.rows(), by, change)? {
+        let KeyEffect { holder, old, new, .. } = effect;
+        for (row, taken) in &effect.items {
+            tx.put(row, taken);
+            has_changed = true;
+        }
         if is_revocation {
             holders::end_all(tx, |mount| mount.key == holder)?;
             owners::end_credentials(tx, &holder)?;
@@ -157,8 +166,22 @@ pub fn effects(rows: &dyn Rows, by: &Identity, change: &KeyChange) -> Result<Vec
             return Err(MirrorRefusal::OutsideMirror.into());
         }
         let old = keys::restriction(rows, &holder)?;
-        let new = changed(&holder, old.clone(), change, has_histories)?;
-        Ok(KeyEffect { holder, old, new })
+        let mut new = changed(&holder, old.clone(), change, has_histories)?;
+        let decision = match change {
+            KeyChange::Grant { path, right, .. } => Some((path, Some(*right))),
+            KeyChange::Withdraw { path, .. } => Some((path, None)),
+            KeyChange::Revoke(_) | KeyChange::RevokePerson(_) | KeyChange::Default(_) => None,
+        };
+        let items = match decision.filter(|_| is_upgraded) {
+            Some(decision) => guest_grants::limit_later_grants(rows, &holder.id, decision, &mut new)?,
+            None => Vec::new(),
+        };
+        Ok(KeyEffect {
+            holder,
+            old,
+            new,
+            items,
+        })
     };
     holders.into_iter().map(effect).collect()
 }

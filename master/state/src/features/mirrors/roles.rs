@@ -13,7 +13,7 @@ use super::bases::Bases;
 use super::retained::Start;
 use super::takeover::{import, pairing, s3_keys};
 use super::{condition, damage, ends, rescue, rounds};
-use crate::access::{inodes, room};
+use crate::access::{granted_directories, inodes, room};
 use crate::cluster::events;
 use crate::features::mirror_guard;
 use crate::history::slot::Slot;
@@ -133,6 +133,10 @@ pub(crate) fn run(
     if !matches!(action, MirrorAction::Round { .. }) {
         displacement::remember(tx, end.root, &mut row.notes.paths)?;
         pairing::follow_role(tx, (end, &row.state), (action, old.role), wall_ms)?;
+    }
+    if matches!(action, MirrorAction::Create(new) if new.role == Target) {
+        let path = names::absolute(tx.rows(), end.root, &FsPath::root())?;
+        granted_directories::suspend_below(tx, &path)?;
     }
     tx.set(
         &ends::row_key(end),

@@ -82,7 +82,7 @@ pub struct Taken {
     pub is_withdrawn: bool,
     /// The directory that the promotion has changed for this item, and what it had before.
     pub replaced: Option<(Ino, Replaced)>,
-    /// What this site has taken from grants that have become dormant since, from feature level 6 on.
+    /// What this site has left of the grants that are dormant or await their round, from feature level 6 on.
     #[serde(skip)]
     pub withheld: Reductions,
 }

@@ -4,7 +4,8 @@
 //! granted. Any difference between the two is therefore a change by this site, which a round keeps and a failback takes home.
 //!
 //! A grant is *dormant* while the other site has it but does not hand it over, for example because its directory has moved. No
-//! difference can show a withdrawal then, so the item's row *withholds* the grant until it returns or ends.
+//! difference can show a withdrawal then, or while the grant awaits its round. The item's row therefore *withholds* such a grant with
+//! the right that this site has left of it, until it applies or ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,8 +17,8 @@ use gabion_protocol::messages::master::{DefaultAccess, KeyInfo};
 use gabion_protocol::path::FsPath;
 
 use super::source::{Candidates, Source};
-use super::table::{self, relative};
-use crate::access::guest_grants::below;
+use super::table;
+use crate::access::guest_grants::{below, relative};
 use crate::access::{granted_directories, keys, owners};
 use crate::cluster::events;
 use crate::features::locks::holders;
@@ -28,6 +29,9 @@ use crate::store::key::{
 };
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::Tx;
+
+/// What is left of a withheld grant that this site has not reduced.
+const UNREDUCED: Option<Right> = Some(Right::Manage);
 
 /// Returns the keys of all guests.
 ///
@@ -82,7 +86,8 @@ pub(super) fn item(
 /// Returns an item for the grants that the key `name` has in the mirror beyond those of its `item`, if there are any.
 pub(super) fn dormant(source: &Source<'_>, name: &str, item: Option<&Item>) -> Result<Option<Item>, RowsError> {
     let own = keys::restriction(source.rows, &owners::client(name))?;
-    let Some(all) = own.grants.filter(|_| !own.is_revoked && guest_home(name).is_none()) else {
+    let stays_here = own.is_revoked || guest_home(name).is_some() || source.allowed_key.as_deref() == Some(name);
+    let Some(all) = own.grants.filter(|_| !stays_here) else {
         return Ok(None);
     };
     // Grants do not follow the mirror's directory, which may return to a former path.
@@ -111,7 +116,21 @@ pub(super) fn withheld(
         let expected = right_at(dormant, path).max(right_at(granted(new), path));
         expected > *left && expected > right_at(granted(current), path)
     });
+    if takeover.accepts_keys && !matches!(new, Some(Item::Omitted(_))) {
+        for grant in dormant.iter().chain(granted(new)) {
+            if Some(grant.right) > right_at(granted(current), &grant.path) {
+                found.entry(grant.path.clone()).or_insert(UNREDUCED);
+            }
+        }
+    }
     Ok(found)
+}
+
+/// Stops withholding the grants that the item of `taken` has brought into effect unreduced.
+pub(super) fn release(taken: &mut Taken) {
+    let grants = granted(taken.item.as_ref());
+    let stays = |path: &FsPath, left: Option<Right>| left != UNREDUCED || right_at(grants, path).is_none();
+    taken.withheld.retain(|path, left| stays(path, *left));
 }
 
 /// Returns what `grants` allow in the directory `root`, with paths from there.
@@ -234,27 +253,33 @@ pub(super) fn change(
     Ok(())
 }
 
-/// Moves the guests' grants if the directory has got another path.
+/// Moves the guests' grants if the directory has got another path. Each stays bound to its own directory.
 pub(super) fn follow_move(tx: &mut Tx<'_>, row: &TakeoverKey, takeover: &mut Takeover) -> Result<(), RowsError> {
     let Some(path) = lookup::parsed_path_of(tx.rows(), row.root)?.filter(|path| *path != takeover.path) else {
         return Ok(());
     };
     for (place, _) in table::items(tx.rows(), row, ItemKind::Key)? {
-        change(tx, &holder(takeover, &place.name), |restriction| {
-            let Some(grants) = &mut restriction.grants else {
-                return;
-            };
+        let (guest, mut bindings) = (holder(takeover, &place.name), Vec::new());
+        let mut own = keys::restriction(tx.rows(), &guest)?.grants;
+        if let Some(grants) = &mut own {
             for index in 0..grants.len() {
                 let moved = relative(&takeover.path, &grants[index].path).and_then(|rest| below(&path, &rest));
                 // An operator may have granted the new path already.
                 if let Some(moved) = moved.filter(|moved| right_at(grants, moved).is_none()) {
+                    let inodes = granted_directories::bound_inodes(tx.rows(), &grants[index].path, &guest)?;
+                    bindings.extend(inodes.map(|inodes| (moved.clone(), inodes)));
                     grants[index].path = moved;
                 }
             }
-        })?;
+        }
+        change(tx, &guest, |restriction| restriction.grants = own)?;
+        for (moved, inodes) in bindings {
+            granted_directories::rebind(tx, &moved, &guest, inodes)?;
+        }
     }
     takeover.path = path;
-    Ok(())
+    tx.put(row, &*takeover);
+    granted_directories::review(tx, &takeover.path)
 }
 
 /// Returns which of the grants that came with `item` this site has reduced to `own`, with the right that is left. The directory may have
@@ -282,7 +307,7 @@ pub(super) fn withdrawals(source: &Source<'_>, after: &str) -> Result<Candidates
         let (own, roots) = (own.grants.unwrap_or_default(), [&source.takeover.path, &source.path]);
         let mut lost = reduced(taken.admitted(), &own, roots);
         for (path, left) in &taken.withheld {
-            if right_at(granted(taken.admitted()), path) <= *left {
+            if *left != UNREDUCED && right_at(granted(taken.admitted()), path) <= *left {
                 lost.push((path.clone(), right_below(&own, roots, path).max(*left)));
             }
         }
@@ -313,10 +338,10 @@ pub(super) fn is_reduced(
 }
 
 /// Takes from this cluster's key `name` what the other site has taken from it in the mirror at `root`. Grants only add up, so one above
-/// the mirror is reduced as a whole.
+/// the mirror is reduced as a whole. A suspended grant may have stayed at one of the directory's `former` paths.
 pub(super) fn apply_withdrawal(
     tx: &mut Tx<'_>,
-    root: &FsPath,
+    (root, former): (&FsPath, &[FsPath]),
     name: &str,
     (is_revoked, reduced): (bool, &[(FsPath, Option<Right>)]),
     wall_ms: i64,
@@ -328,9 +353,10 @@ pub(super) fn apply_withdrawal(
         (grants, _) => grants.clone().unwrap_or_default(),
     };
     let left = Vec::from_iter(grants.iter().filter_map(|grant| {
-        let place = clip(root, &grant.path);
-        let limit = reduced.iter().find(|(path, _)| Some(path) == place.as_ref());
-        let right = limit.map_or(Some(grant.right), |(_, left)| Some(grant.right).min(*left))?;
+        let former = former.iter().filter(|_| old.suspended.contains(&grant.path));
+        let places = Vec::from_iter(former.chain([root]).filter_map(|root| clip(root, &grant.path)));
+        let limits = reduced.iter().filter(|(path, _)| places.contains(path));
+        let right = limits.map(|(_, left)| *left).chain([Some(grant.right)]).min()??;
         let path = grant.path.clone();
         Some(DirectoryGrant { path, right })
     }));

@@ -10,6 +10,7 @@ use gabion_protocol::messages::master::mirrors::{
 };
 
 use super::{guests, people, s3_keys, table};
+use crate::features::mirrors::ends;
 use crate::store::key::{self, Taken, TakenKey, Takeover, TakeoverKey};
 use crate::store::reply::{MirrorRefusal, Refusal};
 use crate::store::rows::RowsError;
@@ -60,11 +61,13 @@ pub(in crate::features::mirrors) fn run(
     takeover.had_round = takeover.has_settings(received);
     guests::follow_move(tx, &row, &mut takeover)?;
     people::revoke(tx, &takeover, &page)?;
+    let former_paths = tx.require(&ends::row_key(end))?.notes.paths;
     let (mut places, mut dormant) = (existing(tx, &row, &page, has_people)?, BTreeMap::new());
     for ((kind, name), item) in &page.items {
         match item {
             Item::KeyWithdrawal { is_revoked, reduced } => {
-                guests::apply_withdrawal(tx, &takeover.path, name, (*is_revoked, reduced), wall_ms)?;
+                let roots = (&takeover.path, former_paths.as_slice());
+                guests::apply_withdrawal(tx, roots, name, (*is_revoked, reduced), wall_ms)?;
             }
             Item::AccountWithdrawal { account, has_lost_name } => {
                 people::apply_withdrawal(tx, name, account, *has_lost_name)?
@@ -231,6 +234,7 @@ pub(in crate::features::mirrors) fn admit_waiting(
                 let former = taken.former.take();
                 let change = (former.as_ref(), taken.item.as_ref());
                 guests::update(tx, &takeover, &place.name, change, &taken.withheld)?;
+                guests::release(&mut taken);
                 tx.put(&place, &taken);
             }
         }

@@ -2,7 +2,6 @@
 
 use gabion_protocol::keys::guest_tag;
 use gabion_protocol::messages::master::mirrors::{ItemKind, MirrorEnd, MirrorState};
-use gabion_protocol::path::FsPath;
 
 use crate::store::key::{self, Key as _, Taken, TakenKey, Takeover, TakeoverKey};
 use crate::store::rows::{Rows, RowsError};
@@ -52,11 +51,4 @@ pub(super) fn items_after(
 
 pub(super) fn items(rows: &dyn Rows, of: &TakeoverKey, kind: ItemKind) -> Result<Vec<(TakenKey, Taken)>, RowsError> {
     items_after(rows, of, kind, "", usize::MAX)
-}
-
-/// Returns `path` as it is seen from `top`, if it lies there.
-pub(super) fn relative(top: &FsPath, path: &FsPath) -> Option<FsPath> {
-    let mut names = path.names().skip(top.names().count());
-    top.holds(path)
-        .then(|| names.try_fold(FsPath::root(), |above, name| above.join(name).ok()))?
 }

@@ -1,8 +1,9 @@
-//! What a target's operators have withdrawn or granted outlasts the moves of directories at the source.
+//! What a target's operators have withdrawn or granted outlasts the moves of directories at either site.
 
 use gabion_protocol::access::Right;
 use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::KeyChange;
+use gabion_state::access::keys;
 
 use super::takeover::{guest, sites};
 use super::*;
@@ -16,8 +17,7 @@ fn with_dormant_withdrawals() -> (World, World) {
         home.machine.change_keys(grant(name, at, Right::Write));
     }
     away.follow_with_items(&mut home, 1);
-    let (names, place) = (vec!["ann".to_owned()], path("/m/a"));
-    away.machine.change_keys(KeyChange::Withdraw { names, path: place });
+    withdraw(&mut away, "ann", "/m/a");
     away.machine.change_keys(grant("bob", "/m/a", Right::Read));
     home.run(rename("/m/a", "/out/a", false)).unwrap();
     away.follow_with_items(&mut home, 1);
@@ -89,4 +89,131 @@ fn what_the_target_has_granted_does_not_pass_to_the_directory_that_a_round_bring
     away.follow_with_items(&mut home, 100);
     away.act(MirrorAction::Promote).unwrap();
     assert_eq!(away.right(&guest("ann"), "/m/a"), Some(Right::Read));
+}
+
+fn withdraw(world: &mut World, name: &str, at: &str) {
+    let (names, path) = (vec![name.to_owned()], path(at));
+    world.machine.change_keys(KeyChange::Withdraw { names, path });
+}
+
+/// Returns two sites after a round that has brought grants on `/m/a`.
+fn with_grants() -> (World, World) {
+    let (mut home, mut away) = sites();
+    for name in ["ann", "bob", "ci"] {
+        home.machine.change_keys(grant(name, "/m/a", Right::Write));
+    }
+    away.follow_with_items(&mut home, 1);
+    (home, away)
+}
+
+#[test]
+fn the_target_can_withdraw_and_revoke_what_is_suspended_at_home_already() {
+    for rounds in [0, 1] {
+        let (mut home, mut away) = with_grants();
+        home.run(rename("/m/a", "/out/a", false)).unwrap();
+        away.follow_with_items(&mut home, 1);
+        withdraw(&mut away, "ann", "/m/a");
+        away.machine.change_keys(KeyChange::Revoke(identity("bob")));
+        home.run(rename("/out/a", "/m/a", false)).unwrap();
+        for _ in 0..rounds {
+            away.follow_with_items(&mut home, 1);
+        }
+        away.act(MirrorAction::Promote).unwrap();
+        let resumed = (rounds > 0).then_some(Right::Write);
+        assert_eq!(rights_on_a(&away, guest), [None, None, resumed]);
+        home.return_from(&mut away);
+        let granted = ["ann", "bob", "ci"].map(|name| {
+            let own = keys::restriction(&home.machine.rows, &identity(name)).unwrap();
+            !own.is_revoked && !own.grants.unwrap().is_empty()
+        });
+        assert_eq!(granted, [false, false, true]);
+    }
+}
+
+#[test]
+fn the_target_can_withdraw_a_grant_that_awaits_its_round() {
+    let (mut home, mut away) = sites();
+    for name in ["ann", "ci"] {
+        home.machine.change_keys(grant(name, "/m/a", Right::Write));
+    }
+    away.import(&mut home, 1);
+    withdraw(&mut away, "ann", "/m/a");
+    away.follow_with_items(&mut home, 1);
+    away.act(MirrorAction::Promote).unwrap();
+    assert_eq!(rights_on_a(&away, guest), [None, None, Some(Right::Write)]);
+}
+
+#[test]
+fn a_withdrawal_reaches_a_grant_that_has_stayed_at_the_former_path_of_the_source() {
+    let (mut home, mut away) = sites();
+    move_root(&mut home, "/m", "/n");
+    for name in ["ann", "ci"] {
+        home.machine.change_keys(grant(name, "/n/a", Right::Write));
+    }
+    home.run(rename("/n", "/m", false)).unwrap();
+    away.follow_with_items(&mut home, 1);
+    withdraw(&mut away, "ann", "/m/a");
+    away.act(MirrorAction::Promote).unwrap();
+    home.return_from(&mut away);
+    home.run(rename("/m", "/n", false)).unwrap();
+    let rights = ["ann", "ci"].map(|name| home.right(&identity(name), "/n/a"));
+    assert_eq!(rights, [None, Some(Right::Write)]);
+}
+
+/// Moves the mirror's directory, and lets the end notice that.
+fn move_root(world: &mut World, from: &str, to: &str) {
+    let (root, action) = (world.inode_at(from), MirrorAction::Promote);
+    let end = MirrorEnd { root, ..world.end() };
+    world.run(rename(from, to, false)).unwrap();
+    let command = Box::new(MirrorCommand { end, action });
+    world.run(ClientCommand::Mirror(command)).unwrap();
+    world.machine.check();
+}
+
+#[test]
+fn the_grants_of_guests_keep_their_directories_when_the_root_moves() {
+    let (mut home, mut away) = with_grants();
+    home.machine.change_keys(grant("ann", "/m/b", Right::Read));
+    away.follow_with_items(&mut home, 1);
+    away.act(MirrorAction::Promote).unwrap();
+    away.run(rename("/m/a", "/m/old", false)).unwrap();
+    away.run(mkdir("/m/a")).unwrap();
+    move_root(&mut away, "/m", "/n");
+    let rights = |world: &World| ["/n/a", "/n/b"].map(|at| world.right(&guest("ann"), at));
+    assert_eq!(rights(&away), [None, Some(Right::Read)]);
+    away.run(rename("/n/old", "/n/a", true)).unwrap();
+    assert_eq!(rights(&away), [Some(Right::Write), Some(Right::Read)]);
+}
+
+#[test]
+fn a_withdrawal_reaches_a_grant_that_has_yet_to_follow_the_root() {
+    let (_, mut away) = with_grants();
+    away.act(MirrorAction::Promote).unwrap();
+    away.run(rename("/m", "/between", false)).unwrap();
+    withdraw(&mut away, "ann", "/between/a");
+    move_root(&mut away, "/between", "/n");
+    let rights = ["ann", "ci"].map(|name| away.right(&guest(name), "/n/a"));
+    assert_eq!(rights, [None, Some(Right::Write)]);
+}
+
+#[test]
+fn an_adoption_suspends_the_grants_below_its_directory() {
+    let (_, mut away) = with_grants();
+    let peer = away.mirror().peer;
+    away.act(MirrorAction::Remove).unwrap();
+    for (name, at) in [("ann", "/m/a"), ("bob", "/m"), ("ci", "/m/a")] {
+        away.machine.change_keys(grant(name, at, Right::Write));
+    }
+    away.act(MirrorAction::Create(NewMirror {
+        name: "again".to_owned(),
+        role: MirrorRole::Target,
+        peer,
+        max_lag_ms: 1,
+        adopts: true,
+    }))
+    .unwrap();
+    away.machine.check();
+    away.machine.change_keys(grant("ci", "/m/a", Right::Read));
+    let rights = [None, Some(Right::Write), Some(Right::Read)];
+    assert_eq!(rights_on_a(&away, identity), rights);
 }

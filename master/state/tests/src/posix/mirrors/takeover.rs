@@ -115,7 +115,7 @@ impl World {
         self.act(MirrorAction::Round { writer, action }).map(drop)
     }
 
-    fn import(&mut self, source: &mut Self, rows: usize) {
+    pub(super) fn import(&mut self, source: &mut Self, rows: usize) {
         for page in source.offer_items(rows) {
             self.advance(RoundAction::Import(page));
         }
