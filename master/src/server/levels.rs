@@ -6,14 +6,19 @@
 //!
 //! Every chunkserver must send heartbeats and know the new level too. Older chunkservers are refused afterwards, so rising without a
 //! silent one could make its replicas unavailable.
+//!
+//! An S3 gateway of the previous release refuses all requests afterwards, so the level does not rise while one is known to be connected.
 
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::hello::LEVEL_MIN;
 use gabion_protocol::ids::MasterId;
 use gabion_protocol::messages::master::{MasterLevel, ServerProgram, UpgradeStatus};
+use gabion_protocol::net::Peer;
+use parking_lot::Mutex;
 use tokio::sync::RwLock;
 
 use crate::server::shared::{Master, conflict, just_beginning, read_few_with, read_view};
@@ -31,6 +36,28 @@ pub(crate) struct Levels {
     /// Held shared while a master is added or a chunkserver registers, and exclusively while the level rises. So no server
     /// joins unchecked.
     pub(crate) rising: RwLock<()>,
+    /// The descriptions of the connected gateways that run the previous release.
+    old_gateways: Mutex<Vec<Weak<str>>>,
+}
+
+impl Levels {
+    /// Counts `peer` as a gateway of the previous release, until the result is dropped.
+    pub(in crate::server) fn count_old_gateway(&self, peer: &Peer) -> Arc<str> {
+        let name = Arc::<str>::from(format!("{} at {}", peer.introduction.identity, peer.address));
+        let mut all = self.old_gateways.lock();
+        all.retain(|known| known.strong_count() > 0);
+        all.push(Arc::downgrade(&name));
+        name
+    }
+
+    fn check_gateways(&self, cannot: &str) -> Result<(), WireError> {
+        let names = Vec::from_iter(self.old_gateways.lock().iter().filter_map(Weak::upgrade)).join(", ");
+        if names.is_empty() {
+            return Ok(());
+        }
+        let message = format!("{cannot}: these S3 gateways run an older release, and would stop working: {names}");
+        Err(conflict(message, "upgrade or stop those gateways, then try again"))
+    }
 }
 
 impl Master {
@@ -124,7 +151,7 @@ impl Master {
     /// Raises the cluster's feature level to `level`; does nothing if it is as high already.
     ///
     /// # Errors
-    /// [`ErrorCode::Conflict`] names the servers that do not know the level or do not answer; [`ErrorCode::Busy`] while a
+    /// [`ErrorCode::Conflict`] names the servers and gateways that do not know the level or do not answer; [`ErrorCode::Busy`] while a
     /// server is joining; or a redirect to the leader.
     pub(in crate::server) async fn raise_level(&self, level: u32) -> Result<(), WireError> {
         let command = Command::SetLevel { level };
@@ -146,6 +173,7 @@ impl Master {
         if let Some(error) = refusal(&command.cannot(), &status, &servers, level) {
             return Err(error);
         }
+        self.memory.levels.check_gateways(&command.cannot())?;
         self.propose_in_term(term, &command).await?;
         self.memory.levels.seen.fetch_max(level, Ordering::Relaxed);
         tracing::info!(level, "raised the cluster's feature level");

@@ -14,7 +14,8 @@ use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::frame::{Frame, Kind};
 use gabion_protocol::hello::{LEVEL_MAX, PeerInfo};
 use gabion_protocol::keys::Role;
-use gabion_protocol::messages::master::{Call, ChunkserverCall, Envelope, Reply, Response};
+use gabion_protocol::messages::master::mirrors::MirrorQuery;
+use gabion_protocol::messages::master::{Call, ChunkserverCall, Envelope, Query, Reply, Response};
 use gabion_protocol::messages::{Answer, decode};
 use gabion_protocol::net::{Connection, Incoming, Peer};
 use gabion_protocol::previous::{polls, queries, removed_directories};
@@ -187,6 +188,9 @@ async fn handle(
     if let Err(error) = admit(master, &peer.introduction, &call).await {
         return Err(error).into();
     }
+    if peer.introduction.level < LEVEL_MAX && reads_key_files(&call) {
+        caller.old_gateway.get_or_init(|| master.memory.levels.count_old_gateway(peer));
+    }
     let (process, dependencies) = (peer.introduction.incarnation, Dependencies::of(&call));
     if let Some(cursor) = fields.lease_cursor {
         master.memory.leases.acknowledge(process, cursor);
@@ -212,6 +216,11 @@ async fn handle(
         reply.fields.members = master.members().into_iter().map(|(_, address)| address).collect();
     }
     reply
+}
+
+/// Returns whether `call` is the query that a gateway sends whenever it reads the files with its access keys.
+fn reads_key_files(call: &Call) -> bool {
+    matches!(call, Call::Query { query: Query::Mirror(query), .. } if matches!(**query, MirrorQuery::S3Keys { .. }))
 }
 
 /// Refuses a request that `peer` may not send, or that this master must not answer.

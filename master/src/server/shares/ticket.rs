@@ -2,7 +2,7 @@
 
 use std::future::poll_fn;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
@@ -207,6 +207,8 @@ pub(crate) struct Caller {
     place: Mutex<Option<Arc<Place>>>,
     /// Each request holds a permit, from before it is decoded until its answer is sent.
     pub(crate) requests: Arc<Semaphore>,
+    /// Set if the peer is an S3 gateway of the previous release. It keeps the upgrade from being finished.
+    pub(crate) old_gateway: OnceLock<Arc<str>>,
 }
 
 impl Caller {
@@ -222,6 +224,7 @@ impl Caller {
             stopwatches: connection.stopwatches().clone(),
             place: Mutex::default(),
             requests: Arc::new(Semaphore::new(REQUESTS_PER_CONNECTION + RESERVE_PER_CONNECTION)),
+            old_gateway: OnceLock::new(),
         }
     }
 

@@ -184,6 +184,7 @@ impl Upgrade {
         self.await_versions();
         assert_eq!(self.cluster.status().level, LEVEL_MIN);
         // The gateway is the only old client that must be upgraded by now.
+        self.finish_is_refused("S3 gateways");
         drop(self.old_clients.remove(0));
         released::finish_upgrade(&self.cluster);
         self.await_work();
