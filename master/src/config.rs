@@ -160,6 +160,7 @@ impl Config {
             token_file: self.http_token_file.as_deref(),
             certificate: self.http_certificate.as_deref(),
             private_key: self.http_private_key.as_deref(),
+            allows_http: self.allow_http,
             default: http_port::of_server(&self.client_listen),
         }
     }

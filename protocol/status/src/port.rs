@@ -51,7 +51,7 @@ impl HttpPort {
             None => None,
         };
         let mut port = Self {
-            site: Arc::new(Site::new(settings.name.clone(), access, https)),
+            site: Arc::new(Site::new(settings.name.clone(), access, https, settings.allows_http)),
             stop: CancellationToken::new(),
             serving: None,
         };
@@ -63,10 +63,10 @@ impl HttpPort {
             Ok(listener) => {
                 let scheme = if port.site.https.is_some() { "https" } else { "http" };
                 tracing::info!("serving the status page and metrics at {scheme}://{address}/");
-                if port.site.https.is_none() && !is_loopback(&address) {
+                if port.site.https.is_none() && !settings.allows_http && !is_loopback(&address) {
                     tracing::warn!(
-                        "the HTTP port is not encrypted, so anyone who can capture network traffic can read the access \
-                         token; set http_certificate and http_private_key to use HTTPS"
+                        "the HTTP port is not encrypted, so other machines get only the probes; set http_certificate and \
+                         http_private_key, or allow_http if you trust the network"
                     );
                 }
                 let server = Server {
@@ -119,9 +119,9 @@ impl Handler for Site {
     type Body = Full<Bytes>;
 
     async fn respond(self: Arc<Self>, request: Request<Incoming>, connection: Connection) -> Response<Self::Body> {
-        let scope = match self.https.is_some() && !connection.is_secure {
-            true => Scope::Probes,
-            false => Scope::Everything,
+        let scope = match connection.is_secure {
+            true => Scope::Everything,
+            false => self.plain_scope(connection.address),
         };
         let (head, _) = request.into_parts();
         let answer = tokio::time::timeout(RESPONSE_TIMEOUT, self.answer(&head, scope)).await;
@@ -133,7 +133,7 @@ impl Handler for Site {
 /// the entry point for fuzzing.
 pub async fn respond_in_memory(token: Option<&str>, request: &[u8]) -> Vec<u8> {
     let access = token.map_or(Access::ThisMachine, Access::by_token);
-    let (site, mut response) = (&Site::new("m1".to_owned(), access, None), Vec::new());
+    let (site, mut response) = (&Site::new("m1".to_owned(), access, None, false), Vec::new());
     let service = service_fn(|request: Request<Incoming>| {
         let (head, _) = request.into_parts();
         async move { Ok::<_, Infallible>(site.answer(&head, Scope::Everything).await) }
@@ -142,4 +142,32 @@ pub async fn respond_in_memory(token: Option<&str>, request: &[u8]) -> Vec<u8> {
     // After a malformed request, the response is whatever was sent before the failure.
     let _ = http_options().serve_connection(stream, service).await;
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn other_machines_get_more_than_probes_without_https_only_on_request() {
+        let status = |allows_http, from: &str, path: &str| {
+            let site = Site::new("m1".to_owned(), Access::by_token("0123456789abcdef"), None, allows_http);
+            let (head, ()) = Request::get(path).body(()).unwrap().into_parts();
+            let answer = site.answer(&head, site.plain_scope(from.parse().unwrap()));
+            let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+            match std::pin::pin!(answer).poll(&mut context) {
+                std::task::Poll::Ready(response) => response.status(),
+                std::task::Poll::Pending => panic!("the answer needs no waiting"),
+            }
+        };
+        for path in ["/", "/metrics", "/health"] {
+            // Only the status 401 makes a browser ask for the token.
+            assert_eq!(status(false, "192.0.2.1", path), StatusCode::BAD_REQUEST);
+            assert_eq!(status(true, "192.0.2.1", path), StatusCode::UNAUTHORIZED);
+            for local in ["127.0.0.9", "::1", "::ffff:127.0.0.1"] {
+                assert_eq!(status(false, local, path), StatusCode::UNAUTHORIZED);
+            }
+        }
+        assert_eq!(status(false, "192.0.2.1", "/live"), StatusCode::OK);
+    }
 }

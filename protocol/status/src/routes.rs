@@ -1,5 +1,6 @@
 //! Answers one request.
 
+use std::net::IpAddr;
 use std::sync::OnceLock;
 use std::time::{Duration, SystemTime};
 
@@ -32,7 +33,7 @@ const EVENTS_MANY: u32 = 200;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scope {
     Everything,
-    /// Only the probes, because the port has a certificate and the connection is not encrypted.
+    /// Only the probes, because the connection is not encrypted.
     Probes,
 }
 
@@ -43,19 +44,30 @@ pub(crate) struct Site {
     access: Access,
     /// `None` if the port has no certificate.
     pub(crate) https: Option<Acceptor>,
+    /// Whether a port without a certificate shows other machines more than the probes.
+    allows_http: bool,
     started: SystemTime,
     /// Empty while the server starts.
     pub(crate) source: OnceLock<Box<dyn Source>>,
 }
 
 impl Site {
-    pub(crate) fn new(name: String, access: Access, https: Option<Acceptor>) -> Self {
+    pub(crate) fn new(name: String, access: Access, https: Option<Acceptor>, allows_http: bool) -> Self {
         Self {
             name,
             access,
             https,
+            allows_http,
             started: SystemTime::now(),
             source: OnceLock::new(),
+        }
+    }
+
+    /// Returns what a client at `address` may request without TLS.
+    pub(crate) fn plain_scope(&self, address: IpAddr) -> Scope {
+        match self.https.is_none() && (self.allows_http || address.to_canonical().is_loopback()) {
+            true => Scope::Everything,
+            false => Scope::Probes,
         }
     }
 
@@ -77,6 +89,11 @@ impl Site {
                 Ok(()) => line(StatusCode::OK, &format!("{name} is ready")),
                 Err(why) => line(StatusCode::SERVICE_UNAVAILABLE, &format!("{name} is not ready: {why}")),
             },
+            _ if scope == Scope::Probes && self.https.is_none() => line(
+                StatusCode::BAD_REQUEST,
+                "without HTTPS, other machines get only /live, /ready and /repaired; set http_certificate and http_private_key on \
+                 this server, or allow_http if you trust the network",
+            ),
             // A client would follow a redirect silently, and keep sending its token unencrypted first.
             _ if scope == Scope::Probes => line(
                 StatusCode::BAD_REQUEST,

@@ -21,6 +21,8 @@ pub struct HttpSettings<'a> {
     pub certificate: Option<&'a Path>,
     /// The setting `http_private_key`.
     pub private_key: Option<&'a Path>,
+    /// The setting `allow_http`.
+    pub allows_http: bool,
     /// What [`gabion_protocol::http_port`] returns for the address at which the server listens to clients.
     pub default: Option<(&'a str, u16)>,
 }
@@ -97,6 +99,7 @@ mod tests {
             token_file: None,
             certificate: None,
             private_key: None,
+            allows_http: false,
             default: gabion_protocol::http_port::of_server(listen),
         }
     }

@@ -47,6 +47,8 @@ macro_rules! settings {
                 http_certificate: Option<::std::path::PathBuf> = None,
                 /// A PEM file with the private key for `http_certificate`.
                 http_private_key: Option<::std::path::PathBuf> = None,
+                /// Serve the status page and metrics to other machines without HTTPS, which exposes the token to the network.
+                allow_http: bool = false,
                 /// The maximum number of connections from clients. Operators and other servers have limits of their own. The
                 /// server accepts fewer if its limit on open files is too low.
                 client_connections: Option<::std::num::NonZeroU32> = None
