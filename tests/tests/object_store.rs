@@ -112,6 +112,37 @@ fn a_worker_that_may_write_only_the_bucket_shares_an_upload() {
 }
 
 #[test]
+fn the_parts_of_a_store_inside_a_bucket_are_no_objects() {
+    let cluster = Cluster::borrowed();
+    let s3 = Gateway::start(&cluster, &[]);
+    s3.create_bucket("data");
+    s3.request("PUT", "/data/lake/done").body("done").ok();
+    let lookalike = cluster.runtime().block_on(async {
+        let (client, key) = (connect(&cluster.access()).await, &Path::from("k"));
+        let store = GabionStore::open(client.clone(), &fs_path("/s3/data/lake")).await.unwrap();
+        let id = store.create_multipart(key).await.unwrap();
+        for index in 0..3 {
+            store.put_part(key, &id, index, "part".into()).await.unwrap();
+        }
+        let bucket = GabionStore::open(client, &fs_path("/s3/data")).await.unwrap();
+        assert_eq!(keys(&bucket).await, ["lake/done"]);
+        format!(".uploads/other/{id}/{id}")
+    });
+    for query in ["", "?list-type=2", "?max-keys=1", "?versions"] {
+        let listing = s3.request("GET", &format!("/data{query}")).ok();
+        assert_eq!(listing.all("Key"), ["lake/done"], "{query}");
+    }
+    s3.request("DELETE", "/data/lake/done").ok();
+
+    let path = format!("/data/{lookalike}");
+    s3.request("PUT", &path).body("object").ok();
+    assert_eq!(s3.request("GET", "/data").ok().all("Key"), [lookalike.as_str()]);
+    s3.request("DELETE", "/data").fails(409, "BucketNotEmpty");
+    s3.request("DELETE", &path).ok();
+    s3.request("DELETE", "/data").ok();
+}
+
+#[test]
 fn pages_of_long_keys_are_full_and_in_order() {
     with_store(async |store, client, _| {
         // A thousand of these do not fit one answer of the masters.

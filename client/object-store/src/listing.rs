@@ -1,7 +1,7 @@
 //! Lists objects, a page of keys at a time.
 
 use futures_util::{Stream, stream};
-use gabion_client::{Client, FsPath, KeyQuery};
+use gabion_client::{Client, FsPath, KeyQuery, objects};
 use object_store::list::{PaginatedListOptions, PaginatedListResult};
 use object_store::path::{DELIMITER, Path};
 use object_store::{Extensions, ListResult, Result};
@@ -58,6 +58,7 @@ pub(crate) async fn page(client: &Client, root: &FsPath, query: KeyQuery) -> Res
     for listed in page.keys {
         let location = Path::parse(listed.key)?;
         match listed.metadata {
+            Some(file) if objects::is_part(location.as_ref(), &file) => {}
             Some(file) => result.objects.push(convert::object_meta(location, &file)),
             None => result.common_prefixes.push(location),
         }

@@ -54,6 +54,18 @@ pub fn upload_began_ms(id: &str) -> Option<i64> {
     i64::from_str_radix(id.get(..TIME_DIGITS)?, 16).ok()
 }
 
+/// Returns whether the `file` at `key` is an unfinished part of a store below the listed directory, and so no object. Such a store keeps
+/// its parts in `.uploads/STORE/UPLOAD/PART`. `file` must have been asked for with [`ETAG`], which only an object has.
+#[must_use]
+pub fn is_part(key: &str, file: &Metadata) -> bool {
+    let is_id = |name: &str| name.len() == TIME_DIGITS + 32 && name.bytes().all(|digit| digit.is_ascii_hexdigit());
+    let mut names = key.rsplit('/');
+    names.next().is_some_and(is_id)
+        && names.next().is_some_and(is_id)
+        && names.nth(1) == Some(UPLOADS)
+        && file.attribute(ETAG).is_none()
+}
+
 /// Returns the ETag of a file without quotes. `file` must have been asked for with the attribute [`ETAG`].
 ///
 /// A file that has no such attribute, or was changed since it was created, is named by its inode and generation. The

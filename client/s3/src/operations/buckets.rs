@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::TryStreamExt as _;
 use gabion_client::terminal::people::stored_name;
 use gabion_client::versions::Governance;
-use gabion_client::{AttributeChange, AttributeFilter, DirOptions, Error, ErrorCode, KeyQuery, Metadata, objects};
+use gabion_client::{AttributeChange, AttributeFilter, DirOptions, Error, ErrorCode, KeyQuery, Metadata, Precondition, objects};
 use gabion_protocol::access::s3::{CREATED, POLICY};
 use gabion_protocol::keys::{Delegate, split_delegate, split_guest};
 use gabion_protocol::messages::master::Computed;
@@ -241,6 +241,35 @@ async fn delete_hidden_versions(bucket: &Bucket) -> Result<(), Error> {
     Ok(())
 }
 
+/// Deletes the unfinished parts of stores inside the bucket, which S3's clients cannot see, unless the bucket holds any object.
+async fn delete_hidden_parts(bucket: &Bucket) -> Result<(), Error> {
+    let (mut parts, mut after) = (Vec::new(), None);
+    loop {
+        let query = KeyQuery {
+            after,
+            marker_attribute: Some(objects::DIRECTORY_MARKER.to_owned()),
+            attributes: AttributeFilter::Named(vec![objects::ETAG.to_owned()]),
+            ..KeyQuery::default()
+        };
+        let page = bucket.client.list_keys(&bucket.path, query).await?;
+        for listed in page.keys {
+            match listed.metadata.filter(|file| objects::is_part(&listed.key, file)) {
+                Some(file) => parts.push((objects::path_of(&bucket.path, &listed.key)?, file.entry.ino)),
+                None => return Ok(()),
+            }
+        }
+        after = page.next;
+        if after.is_none() {
+            break;
+        }
+    }
+    for (path, ino) in parts {
+        let change = bucket.change(Some(Precondition::Inode(ino)), Vec::new());
+        store::unless_outdated(bucket.names().discard(&path, change).await)?;
+    }
+    Ok(())
+}
+
 /// Deletes a bucket with its unfinished uploads. Fails with `BucketNotEmpty` if it holds more than empty directories,
 /// which S3's clients can neither see nor remove.
 pub(crate) async fn delete(request: &Verified) -> S3Result<HttpResponse> {
@@ -260,6 +289,8 @@ pub(crate) async fn delete(request: &Verified) -> S3Result<HttpResponse> {
             ));
         }
         store::optional(Box::pin(delete_hidden_versions(bucket)).await).map_err(from_cluster)?;
+    } else {
+        store::optional(Box::pin(delete_hidden_parts(bucket)).await).map_err(from_cluster)?;
     }
     let removed = empty_directories::remove(bucket, &bucket.path, stored.directory(), WithSettings::Remove).await;
     if let Some(why) = removed.map_err(from_cluster)? {

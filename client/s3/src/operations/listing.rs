@@ -7,7 +7,7 @@ use std::pin::pin;
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use futures_util::TryStreamExt as _;
-use gabion_client::objects::{DIRECTORY_MARKER, ETAG, UPLOAD_KEY, upload_began_ms};
+use gabion_client::objects::{DIRECTORY_MARKER, ETAG, UPLOAD_KEY, is_part, upload_began_ms};
 use gabion_client::versions::{ListedVersion, VersionId, VersionPage, split_version_position, version_position};
 use gabion_client::{AttributeFilter, KeyQuery, ListedKey, Metadata};
 use hyper::HeaderMap;
@@ -347,9 +347,15 @@ async fn keys(
             page.map_err(from_cluster)?.ok_or_else(|| bucket.missing())
         }
     };
+    // The versions of parts stay visible, because nobody could delete them otherwise.
+    let is_hidden = |listed: &ListedVersion| {
+        detail != Detail::History && listed.metadata.as_ref().is_some_and(|file| is_part(&listed.key, file))
+    };
     if matches!(selection.delimiter.as_deref(), None | Some("/")) {
         let page = list(after.to_owned()).await?;
-        return Ok((page.versions, page.next.is_some()));
+        if !page.versions.iter().any(is_hidden) {
+            return Ok((page.versions, page.next.is_some()));
+        }
     }
     let mut keys = Vec::<ListedVersion>::new();
     let mut next = Some(after.to_owned());
@@ -359,7 +365,7 @@ async fn keys(
         // The rest of a group is skipped, not read.
         let group_end = selection.group_of(key).map(|group| format!("{group}{}", char::MAX));
         let page = list(cursor.max(group_end.unwrap_or_default())).await?;
-        for mut listed in page.versions {
+        for mut listed in page.versions.into_iter().filter(|listed| !is_hidden(listed)) {
             if let Some(group) = selection.group_of(&listed.key) {
                 if group <= keys.last().map_or(after, |last| &last.key) {
                     continue;
