@@ -225,6 +225,24 @@ fn fallocate_goes_by_the_length_that_the_masters_have() {
 }
 
 #[test]
+fn fallocate_fails_if_the_range_does_not_fit() {
+    needs!("fallocate");
+    let cluster = Cluster::borrowed();
+    cluster.gabion().args(["mkdir", "/q"]).run().ok();
+    cluster.operator().args(["quota", "set", "/q", "--bytes", "1MiB"]).run().ok();
+    Mount::start(&cluster, &[]).run(
+        "touch f q/f; beyond=$(( $(df -B1 --output=size . | tail -1) * 2 ))
+        for mode in '' --keep-size --zero-range; do
+            fails 'No space' fallocate $mode --length $beyond f; fails quota fallocate $mode --length 2MiB q/f
+        done
+        [ ! -s f ]; [ ! -s q/f ]
+        truncate -s $beyond f; fails 'No space' fallocate --length $beyond f
+        fallocate --offset $beyond --length 1MiB f; fallocate --punch-hole --length $beyond f
+        fallocate --length 1MiB q/f; fallocate --keep-size --length 1MiB q/f",
+    );
+}
+
+#[test]
 fn holes_take_no_blocks_and_hide_no_bytes() {
     needs!();
     let cluster = Cluster::borrowed();

@@ -1,9 +1,13 @@
-//! The free space that `statfs` reports.
+//! The free space that `statfs` reports, and that `fallocate` checks.
 
-use gabion_client::{FsPath, QuotaReport};
+use std::ops::Range;
+
+use gabion_client::{Defaults, FsPath, QuotaReport};
 
 use super::tables::Filesystem;
-use crate::posix::errors::{Result, by_inode};
+use crate::file::OpenFile;
+use crate::posix::attributes::Stat;
+use crate::posix::errors::{Errno, Result, by_inode};
 use crate::posix::nodes::{Node, ROOT};
 
 /// The number of further files that is shown where no quota limits it.
@@ -49,6 +53,44 @@ impl Filesystem {
             files.limit(quota.limits.entries, quota.entries_left());
         }
         Ok((bytes, files))
+    }
+
+    /// Fails with `EDQUOT` or `ENOSPC` if there is no room to fill `range` of `file` at this moment.
+    pub(crate) async fn check_room(&self, file: &OpenFile, range: &Range<u64>) -> Result<()> {
+        match self.check_room_by(file.node, self.stat(file.node).await?, range).await {
+            // Another machine may have filled the range.
+            Err(Errno::EDQUOT | Errno::ENOSPC) => self.check_room_by(file.node, self.stat_afresh(file).await?, range).await,
+            checked => checked,
+        }
+    }
+
+    async fn check_room_by(&self, node: Node, stat: Stat, range: &Range<u64>) -> Result<()> {
+        let (client, entry) = (&self.context.client, &stat.metadata.entry);
+        let growth = range.end.saturating_sub(entry.length);
+        if growth > 0
+            && let Some(report) = self.quotas(node).await
+            && report.above.iter().chain([&report.own]).any(|quota| {
+                quota.limits.bytes.is_some_and(|limit| growth > limit.saturating_sub(quota.bytes))
+            })
+        {
+            return Err(Errno::EDQUOT);
+        }
+        // The places of the holes are not known here, so all stored bytes count as if they were in the range.
+        let stored = stat.allocated_bytes().min(entry.length.saturating_sub(range.start));
+        let needed = (range.end - range.start).saturating_sub(stored);
+        if needed == 0 {
+            return Ok(());
+        }
+        let layout = Defaults {
+            replicas: entry.replicas,
+            chunk_bytes: entry.chunk_bytes,
+        };
+        let lacking = needed.saturating_sub(client.capacity(layout).await.map_err(by_inode)?.bytes_free);
+        // The trash gives way to writes.
+        match lacking > 0 && lacking > client.trash_summary().await.map_or(0, |trash| trash.totals.bytes) {
+            true => Err(Errno::ENOSPC),
+            false => Ok(()),
+        }
     }
 
     /// Returns the quotas that apply to `node`. None apply in a snapshot, or to something that was removed.

@@ -435,6 +435,9 @@ impl AsyncFilesystem for Requests {
         let keeps_length = mode.contains(FallocateFlags::FALLOC_FL_KEEP_SIZE);
         let handle = self.handle(handle)?;
         let range = offset..offset + length;
+        if !mode.contains(FallocateFlags::FALLOC_FL_PUNCH_HOLE) {
+            self.serve(request, self.fs.check_room(&handle.file, &range)).await?;
+        }
         let allocating = self.fs.allocate(&handle, range, zeroes, keeps_length, caller(request));
         self.serve(request, allocating).await
     }
