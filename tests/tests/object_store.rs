@@ -119,7 +119,9 @@ fn the_parts_of_a_store_inside_a_bucket_are_no_objects() {
     s3.request("PUT", "/data/lake/done").body("done").ok();
     let lookalike = cluster.runtime().block_on(async {
         let (client, key) = (connect(&cluster.access()).await, &Path::from("k"));
-        let store = GabionStore::open(client.clone(), &fs_path("/s3/data/lake")).await.unwrap();
+        let store = GabionStore::open(client.clone(), &fs_path("/s3/data/lake"))
+            .await
+            .unwrap();
         let id = store.create_multipart(key).await.unwrap();
         for index in 0..3 {
             store.put_part(key, &id, index, "part".into()).await.unwrap();

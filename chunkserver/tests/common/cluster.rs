@@ -348,7 +348,7 @@ impl Node {
             http_token_file: None,
             http_certificate: None,
             http_private_key: None,
-allow_http: false,
+            allow_http: false,
             assume_encrypted: false,
             masters: vec![master.address.clone()],
             rack: String::new(),

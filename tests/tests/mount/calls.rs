@@ -229,7 +229,11 @@ fn fallocate_fails_if_the_range_does_not_fit() {
     needs!("fallocate");
     let cluster = Cluster::borrowed();
     cluster.gabion().args(["mkdir", "/q"]).run().ok();
-    cluster.operator().args(["quota", "set", "/q", "--bytes", "1MiB"]).run().ok();
+    cluster
+        .operator()
+        .args(["quota", "set", "/q", "--bytes", "1MiB"])
+        .run()
+        .ok();
     Mount::start(&cluster, &[]).run(
         "touch f q/f; beyond=$(( $(df -B1 --output=size . | tail -1) * 2 ))
         for mode in '' --keep-size --zero-range; do

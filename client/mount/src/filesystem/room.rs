@@ -59,7 +59,10 @@ impl Filesystem {
     pub(crate) async fn check_room(&self, file: &OpenFile, range: &Range<u64>) -> Result<()> {
         match self.check_room_by(file.node, self.stat(file.node).await?, range).await {
             // Another machine may have filled the range.
-            Err(Errno::EDQUOT | Errno::ENOSPC) => self.check_room_by(file.node, self.stat_afresh(file).await?, range).await,
+            Err(Errno::EDQUOT | Errno::ENOSPC) => {
+                self.check_room_by(file.node, self.stat_afresh(file).await?, range)
+                    .await
+            }
             checked => checked,
         }
     }
@@ -70,7 +73,10 @@ impl Filesystem {
         if growth > 0
             && let Some(report) = self.quotas(node).await
             && report.above.iter().chain([&report.own]).any(|quota| {
-                quota.limits.bytes.is_some_and(|limit| growth > limit.saturating_sub(quota.bytes))
+                quota
+                    .limits
+                    .bytes
+                    .is_some_and(|limit| growth > limit.saturating_sub(quota.bytes))
             })
         {
             return Err(Errno::EDQUOT);

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use futures_util::TryStreamExt as _;
 use gabion_client::terminal::people::stored_name;
 use gabion_client::versions::Governance;
-use gabion_client::{AttributeChange, AttributeFilter, DirOptions, Error, ErrorCode, KeyQuery, Metadata, Precondition, objects};
+use gabion_client::{
+    AttributeChange, AttributeFilter, DirOptions, Error, ErrorCode, KeyQuery, Metadata, Precondition, objects,
+};
 use gabion_protocol::access::s3::{CREATED, POLICY};
 use gabion_protocol::keys::{Delegate, split_delegate, split_guest};
 use gabion_protocol::messages::master::Computed;

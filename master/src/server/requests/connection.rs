@@ -189,7 +189,9 @@ async fn handle(
         return Err(error).into();
     }
     if peer.introduction.level < LEVEL_MAX && reads_key_files(&call) {
-        caller.old_gateway.get_or_init(|| master.memory.levels.count_old_gateway(peer));
+        caller
+            .old_gateway
+            .get_or_init(|| master.memory.levels.count_old_gateway(peer));
     }
     let (process, dependencies) = (peer.introduction.incarnation, Dependencies::of(&call));
     if let Some(cursor) = fields.lease_cursor {

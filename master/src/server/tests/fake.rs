@@ -96,7 +96,7 @@ impl Cluster {
                 http_token_file: None,
                 http_certificate: None,
                 http_private_key: None,
-allow_http: false,
+                allow_http: false,
                 assume_encrypted: false,
                 reserve: Some(Size(0)),
                 client_connections: None,
