@@ -1,6 +1,7 @@
 //! A bucket's access settings and its keys stay with that bucket, whatever happens to its directory and its name.
 
-use gabion_client::AttributeFilter;
+use gabion_client::{AttributeChange, AttributeFilter, AttributeUpdate};
+use gabion_protocol::access::s3::CREATED;
 use gabion_tests::cluster::fs_path;
 use gabion_tests::s3::{Gateway, Key};
 use gabion_tests::{Cluster, DEADLINE, until};
@@ -71,6 +72,26 @@ fn a_restore_does_not_fill_a_later_bucket_of_the_same_name() {
     gabion(&cluster, &["mv /s3/data /away", "snapshot restore /s3@old"]);
     gabion(&cluster, &["rm /s3/data/k", "snapshot restore /s3@old"]);
     assert_eq!(get(&s3, "/data/k").text(), "secret");
+}
+
+#[test]
+fn the_time_of_creation_that_a_gateway_gives_to_a_bucket_does_not_decide_a_restore() {
+    let (cluster, s3) = start_alone(&[]);
+    put(&s3, "/data/k", "secret");
+    gabion(&cluster, &["rm /s3/data/k", "rm -r /s3/data"]);
+    s3.create_bucket("data");
+    // That is what a gateway with a slow clock would have written.
+    let update = AttributeUpdate {
+        changes: vec![AttributeChange::Set {
+            name: CREATED.to_owned(),
+            value: b"1".to_vec(),
+        }],
+        ..AttributeUpdate::default()
+    };
+    Attributes::new(&cluster).update("/s3/data", update);
+    let refused = cluster.gabion().args(["trash", "restore", "/s3/data/k"]).run();
+    assert!(refused.stderr.contains("is another bucket now"), "{refused}");
+    s3.request("GET", "/data/k").fails(404, "NoSuchKey");
 }
 
 #[test]

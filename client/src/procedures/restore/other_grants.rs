@@ -104,10 +104,8 @@ async fn is_other_bucket(of: &Comparison<'_>, path: &FsPath, former: &Former<'_>
     if former.ino.is_some() {
         return Ok(pair.old.as_ref().and_then(|old| bucket_id(&old.found)) != bucket_id(present));
     }
-    // What was removed after the creation of the bucket may come from an earlier inode of it.
-    let created = present.attribute(CREATED).and_then(|bytes| str::from_utf8(bytes).ok());
-    let created_ms = created.and_then(|text| text.parse::<i64>().ok()).unwrap_or(i64::MAX);
-    let (own, times) = (BTreeSet::from([present.entry.ino]), former.times.range(..created_ms));
+    let (_, page) = of.client.history_page(path, HistoryPart::BucketInodes).await?;
+    let (own, times) = (page.granted_inodes, former.times.iter());
     let held = Vec::from_iter(times.map(|(at_ms, old)| has_held(of, (path, &own), old, *at_ms)));
     Ok(all(held).await?.contains(&false))
 }

@@ -16,14 +16,14 @@ use super::key_listing::Budget;
 use super::past::Sides;
 use super::{Place, ReadError, metadata, trash_listing, versions};
 use crate::access::paths::{self, Need};
-use crate::access::{granted_directories, inodes, past};
+use crate::access::{granted_directories, inodes, past, s3_buckets};
 use crate::history::slot::Slot;
 use crate::history::{absences, lookup, trail, version_index};
 use crate::namespace::entries;
 use crate::namespace::snapshot_search::Trace;
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::store::key::{
-    self, FormerPlace, HistoryKey, Inode, InodeKey, Key as _, SnapshotAuthorKey, SnapshotKey, TrashKey, TrashPathKey,
+    self, AttributesKey, FormerPlace, HistoryKey, Inode, InodeKey, Key as _, SnapshotAuthorKey, SnapshotKey, TrashKey, TrashPathKey,
     TrashRecord, Value as _,
 };
 use crate::store::rows::{Rows, RowsError};
@@ -70,9 +70,38 @@ pub fn page(rows: &dyn Rows, path: &FsPath, part: &HistoryPart) -> Result<(FsPat
             }
             None
         }
+        HistoryPart::BucketInodes => {
+            if paths::allows(rows, Need::READ, &path) {
+                search.page.granted_inodes = bucket_inodes(rows, &path)?;
+            }
+            None
+        }
     };
     let page = HistoryPage { next, ..search.page };
     Ok((path, page))
+}
+
+/// Returns the inode of the bucket at `path`, and the directories that have gone to the trash from there with the same identity.
+fn bucket_inodes(rows: &dyn Rows, path: &FsPath) -> Result<BTreeSet<Ino>, RowsError> {
+    let identities = |ino: Ino| -> Result<BTreeSet<Vec<u8>>, RowsError> {
+        let attributes = key::get(rows, &AttributesKey(ino))?.unwrap_or_default();
+        Ok(s3_buckets::identities(&attributes).cloned().collect())
+    };
+    let Some(present) = granted_directories::present(rows, path)? else {
+        return Ok(BTreeSet::new());
+    };
+    let (own, mut found) = (identities(present)?, BTreeSet::from([present]));
+    for depth in 1..=path.names().count() {
+        let prefix = TrashPathKey::prefix(entries::prefix(path, depth));
+        for (_, top) in key::scan_prefix::<TrashPathKey>(rows, &prefix, EXAMINED_MAX)? {
+            if let Some(ino) = lookup::descend(rows, top.ino, path.names().skip(depth), None)?
+                && !own.is_disjoint(&identities(ino)?)
+            {
+                found.insert(ino);
+            }
+        }
+    }
+    Ok(found)
 }
 
 /// Each method that searches one part returns where the next page begins.

@@ -70,6 +70,7 @@ fn a_history_keeps_its_bytes() {
         [0, 1, 2, b'/', b'p', 7, 1, 3, 1, 0, 0, 1, 0, 0, 1, 9, 1, 8]
     );
     assert_eq!(encode(&HistoryPart::GrantedInodes), [6]);
+    assert_eq!(encode(&HistoryPart::BucketInodes), [7]);
     assert_eq!(encode(&HistoryPart::PathAt(Ino(9), 3)), [5, 9, 6]);
     let places = (master::PathThen::Known(path()), master::PathThen::Forgotten);
     assert_eq!(encode(&places), [1, 2, b'/', b'p', 2]);

@@ -116,6 +116,8 @@ pub enum HistoryPart {
     /// The inodes that the directory at the path has had, as far as its working grants know them. There are none unless it has such
     /// grants. No other part leads here.
     GrantedInodes,
+    /// The inodes of the S3 bucket at the path: the present one, and the earlier ones that the trash has. No other part leads here.
+    BucketInodes,
 }
 
 /// Where an inode was at a time.
@@ -146,6 +148,6 @@ pub struct HistoryPage {
     /// With that answer, the directories, symlinks and special files that have moved out of the inode since. The number 0 stands for
     /// those that are forgotten.
     pub departed: Vec<Ino>,
-    /// The answer to [`HistoryPart::GrantedInodes`].
+    /// The answer to [`HistoryPart::GrantedInodes`] and to [`HistoryPart::BucketInodes`].
     pub granted_inodes: BTreeSet<Ino>,
 }
