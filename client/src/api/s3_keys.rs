@@ -30,7 +30,7 @@ impl Client {
         }
     }
 
-    /// Returns the names that the S3 keys of the gateway at `root` have ever had.
+    /// Returns the names that the S3 keys of the gateway at `root` have ever had, and those at the other roots that this key may manage.
     ///
     /// # Errors
     /// As [`Self::s3_keys`].

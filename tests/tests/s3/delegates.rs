@@ -2,11 +2,13 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use gabion_client::{Client, Config, Settings};
 use gabion_protocol::keys::hex;
+use gabion_protocol::messages::master::{ProviderAccount, Verdict};
 use gabion_protocol::process::wall_ms;
 use gabion_tests::s3::{Gateway, Key, Request, Response, encode};
 use gabion_tests::skip::skip;
-use gabion_tests::{Cluster, clock};
+use gabion_tests::{Cluster, DEADLINE, clock, until};
 use ring::{digest, hmac};
 use serde_json::{Value, json};
 
@@ -70,6 +72,45 @@ impl Session {
         };
         Self { key, token }
     }
+}
+
+#[test]
+fn temporary_credentials_pause_while_the_provider_refuses_their_owner_and_end_with_a_revocation() {
+    let (cluster, s3) = start_alone(&[]);
+    put(&s3, "/data/k", "bytes");
+    let operator = |line: &str| cluster.operator().args(line.split(' ')).run().ok();
+    let key = s3.add_key(&["ann"]);
+    let session = Session::of(&assume_role(&s3, &key, &[]).ok());
+    let statuses = || {
+        let read = || s3.request("GET", "/data/k");
+        [read().key(&key), session.sign(read())].map(|request| request.send().status)
+    };
+    let shown = operator("admin key show ann");
+    assert!(shown.stderr.contains("temporary credentials"), "{shown}");
+
+    let config = Config::with_settings(Settings {
+        masters: Some(cluster.access().masters),
+        key_file: Some(cluster.issue("client", "web", "web.key")),
+        wait: None,
+    });
+    let console = cluster.runtime().block_on(Client::connect(config.unwrap())).unwrap();
+    let report = |verdict| {
+        let (issuer, subject) = ("provider".to_owned(), "1".to_owned());
+        let news = Some((ProviderAccount { issuer, subject }, verdict));
+        cluster.runtime().block_on(console.pin_of("ann", news)).unwrap()
+    };
+    // Nobody has made this key a console yet.
+    assert_eq!(report(Verdict::Refused).account, None);
+    operator("admin key grant web/group:lab /s3/data --read --apply");
+    for (verdict, status) in [(Verdict::Refused, 403), (Verdict::Confirmed, 200)] {
+        report(verdict);
+        until("the gateway follows the provider", DEADLINE, || {
+            (statuses() == [status; 2]).then_some(())
+        });
+    }
+
+    operator("admin key revoke ann --apply");
+    assert_eq!(statuses(), [403; 2]);
 }
 
 /// Sends `request`, and checks that its credentials last for `seconds`.

@@ -261,9 +261,12 @@ pub(crate) struct ImportKeys {
     /// A name for this MinIO, if you import from several; its keys are removed if the archive lacks them
     #[arg(long, value_name = "NAME", default_value = "minio", value_parser = key_name)]
     pub(crate) source: String,
-    /// Import this account again, although its key was removed (can be repeated; '*' means all)
+    /// Import this account again, although its key was removed or is at another root (can be repeated; '*' means all)
     #[arg(long, value_name = "NAME")]
     pub(crate) revive: Vec<String>,
+    /// Let a later import add, enable and update keys; this confirms that the archive is up to date
+    #[arg(long)]
+    pub(crate) allow_more: bool,
     /// Accept an archive that is older than an imported one, although it may bring back old secrets and rights
     #[arg(long)]
     pub(crate) allow_older: bool,

@@ -1,10 +1,10 @@
 //! `gabion serve s3 keys import`.
 //!
 //! Invariants:
-//! * After a run, no key from that MinIO works unless its account works there.
-//! * A key that has ended returns only if the operator asks for it. For that, the masters remember the names that keys have had.
-//!   The first import into a root is such a request, because each root has keys of its own.
-//! * An older archive does not undo what a newer one has changed, unless the operator asks for it.
+//! * After a successful run, no key from that MinIO works unless its account works there.
+//! * A key that has ended returns only if the operator asks for it. For that, the masters remember the names that keys have had at any root.
+//! * Nothing in an archive proves its age. After the first import, a run therefore only takes access away, unless the operator asks for
+//!   more. The time in the archive merely catches mistakes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -23,6 +23,7 @@ use crate::store;
 use crate::store::cached::CACHE_TIME;
 
 const ADDED: &str = "add";
+const UPDATED: &str = "update";
 const OMITTED: &str = "omit";
 
 /// What happens to one account.
@@ -40,6 +41,8 @@ struct Plan<'a> {
     exported: String,
     /// The names that keys have ever had.
     used_names: BTreeSet<String>,
+    /// Whether any account may get access that it does not have now.
+    may_give: bool,
     /// The keys as they will be after the steps so far.
     keys: BTreeMap<String, AccessKey>,
 }
@@ -49,6 +52,23 @@ impl Plan<'_> {
         key.imported
             .as_ref()
             .is_some_and(|imported| imported.source == self.options.source)
+    }
+
+    fn is_revived(&self, name: &str) -> bool {
+        self.options.revive.iter().any(|given| given == name || given == "*")
+    }
+
+    /// Leaves an account as it is if its step could give access that the operator has not asked for.
+    fn permitted(&self, (mut outcome, new): (Outcome, Option<AccessKey>)) -> (Outcome, Option<AccessKey>) {
+        if self.may_give || self.is_revived(&outcome.access_key_id) || ![ADDED, UPDATED].contains(&outcome.action) {
+            return (outcome, new);
+        }
+        let why = "an old archive would give access back; if this one is up to date, add --allow-more";
+        outcome
+            .notes
+            .insert(0, format!("cannot {} it, because {why}", outcome.action));
+        outcome.action = OMITTED;
+        (outcome, None)
     }
 
     /// Returns the time of the archive that `key` comes from, if that is newer than this one.
@@ -71,10 +91,8 @@ impl Plan<'_> {
         let is_unmarked =
             |old: &AccessKey| old.imported.is_none() && old.secret == secret && old.is_policy_only && !old.is_read_only;
         let old = found.filter(|old| self.is_from_source(old) || is_unmarked(old));
-        let is_removed = |name: &String| {
-            let is_revived = self.options.revive.iter().any(|given| given == name || given == "*");
-            !self.keys.contains_key(name) && self.used_names.contains(name) && !is_revived
-        };
+        let is_removed =
+            |name: &String| !self.keys.contains_key(name) && self.used_names.contains(name) && !self.is_revived(name);
         let mut explain = |action, why: &str| {
             notes.insert(0, why.to_owned());
             action
@@ -93,7 +111,7 @@ impl Plan<'_> {
             ),
             (Err(Omission::Disabled), None, _) => ("skip (disabled)", None),
             (_, _, Some(name)) => {
-                let why = format!("the key {name} was removed here; `--revive {name}` imports it again");
+                let why = format!("the key {name} was removed, or is at another root; `--revive {name}` imports it");
                 (explain("skip (removed)", &why), None)
             }
             (Err(Omission::Disabled), Some(old), _) => ("disable", Some(self.disabled(old))),
@@ -117,7 +135,7 @@ impl Plan<'_> {
                 match new == self.dated(old.clone()) {
                     // A time from a wrong clock must not hold up the later imports too.
                     true => ("keep", self.newer_export(old).map(|_| new)),
-                    false => ("update", Some(new)),
+                    false => (UPDATED, Some(new)),
                 }
             }
         };
@@ -180,6 +198,7 @@ fn updated(old: &AccessKey, new: AccessKey) -> AccessKey {
     AccessKey {
         number: old.number,
         guest: old.guest.clone(),
+        suspension: old.suspension,
         owner: new.owner.clone().or_else(|| old.owner.clone()),
         expires_ms: own_ms.into_iter().chain(new.expires_ms).min(),
         ..new
@@ -204,6 +223,7 @@ pub(super) async fn run(
         exported,
         keys: keys.all().await?,
         used_names: keys.used_names().await?,
+        may_give: options.allow_more || options.allow_older,
     };
     let newest = plan.keys.values().filter_map(|key| plan.newer_export(key)).max();
     if let Some(newest) = newest.filter(|_| !options.allow_older) {
@@ -221,6 +241,7 @@ pub(super) async fn run(
             .map(|key| key.name.clone()),
     );
     let present = BTreeSet::from_iter(accounts.iter().map(|account| account.name.clone()));
+    plan.may_give |= imported.is_empty() && plan.used_names.is_disjoint(&present);
     let (mut outcomes, mut has_changed) = (Vec::new(), false);
     for name in imported.difference(&present) {
         if apply {
@@ -242,7 +263,7 @@ pub(super) async fn run(
             plan.keys = keys.all().await?;
         }
         for account in accounts {
-            let (mut outcome, new) = plan.step(account);
+            let (mut outcome, new) = plan.permitted(plan.step(account));
             if let Some(new) = new {
                 let old = plan.keys.get(&new.name);
                 has_changed |= old.is_some();
@@ -266,12 +287,6 @@ pub(super) async fn run(
     }
     outcomes.sort_by(|first, second| first.access_key_id.cmp(&second.access_key_id));
     print(&outcomes, apply, as_json, output)?;
-    let is_first = plan.used_names.is_disjoint(&present);
-    if !apply && is_first && outcomes.iter().any(|outcome| outcome.action == ADDED) {
-        note(format_args!(
-            "this root has no record of these accounts, so `add` includes any whose keys were removed at another path or site"
-        ));
-    }
     match outcomes.iter().filter(|outcome| outcome.action == OMITTED).count() {
         0 => Ok(()),
         omitted => Err(Failure::code(

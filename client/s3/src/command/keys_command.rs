@@ -133,6 +133,7 @@ pub(crate) async fn run(common: &Common, command: Keys) -> Result<(), Failure> {
                         false => "read-write",
                     };
                     match key.expires_ms.map(xml_time) {
+                        _ if key.suspension.is_some() => "suspended".to_owned(),
                         _ if key.is_disabled() => "disabled".to_owned(),
                         Some(time) if key.has_expired(wall_ms()) => format!("expired at {time}"),
                         Some(time) => format!("{access} until {time}"),

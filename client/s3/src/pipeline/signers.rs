@@ -92,6 +92,12 @@ impl ExpiryClock {
 
     /// Fails if `key` is disabled, or has expired on either clock.
     pub(crate) async fn check(&self, store: &Store, key: &AccessKey) -> S3Result {
+        if key.suspension.is_some() {
+            return Err(s3_error!(
+                InvalidAccessKeyId,
+                "The access key is suspended until its owner signs in to the web console again."
+            ));
+        }
         if key.is_disabled() {
             return Err(s3_error!(
                 InvalidAccessKeyId,

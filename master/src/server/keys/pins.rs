@@ -16,9 +16,13 @@ impl Master {
     pub(in crate::server) async fn pin_call(&self, console: &Identity, call: PinCall) -> Result<Response, WireError> {
         let person = person_of(console, &call.person)?;
         if let Some((account, verdict)) = call.news {
-            let asked = person.clone();
-            let pin = read_many(self.view().await?, move |view| Ok(delegates::pin(view, &asked)?)).await?;
-            if name_pins::is_news(pin.as_ref(), &account, verdict) {
+            let (holder, asked, reported) = (console.holder(), person.clone(), account.clone());
+            let is_news = read_many(self.view().await?, move |view| {
+                // A pin concerns the whole person, so it takes an operator's trust to create one.
+                Ok(!name_pins::concerned(view, &asked, &reported, verdict)?.is_empty()
+                    && (delegates::pin(view, &asked)?.is_some() || delegates::is_console(view, &holder)?))
+            });
+            if is_news.await? {
                 let command = Command::RecordVerdict {
                     person: person.clone(),
                     account,
@@ -66,6 +70,7 @@ impl Master {
                     "{name} is revoked, and that name cannot be used again"
                 )));
             }
+            let is_refused = old.as_ref().is_some_and(|pin| pin.is_refused);
             let old = old.map(|pin| pin.account);
             let subject = request
                 .subject
@@ -91,6 +96,11 @@ impl Master {
             });
             plan.warnings
                 .push(format!("the sessions, links and S3 keys of {name} end{former}"));
+            if is_refused {
+                plan.warnings.push(format!(
+                    "the provider refuses {name}, so all other S3 keys of that person end too"
+                ));
+            }
             commands.push(Command::PinName {
                 by: operator.holder(),
                 event: note_event("KEYS_CHANGED", &format!("pinned {name} to an account"), Some(operator)),

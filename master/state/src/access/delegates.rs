@@ -4,12 +4,14 @@
 //! check who belongs to a group. They take that key's word for it, because it could use those directories itself.
 
 use gabion_protocol::access::Rights;
-use gabion_protocol::keys::{Delegate, Identity, Role, split_guest};
+use gabion_protocol::keys::{Delegate, Identity, Role, guest_home, split_delegate, split_guest};
 use gabion_protocol::limits::SIGN_IN_GROUPS_MAX;
 
 use super::guest_grants;
 use super::keys::{self, Standing};
-use crate::store::key::{self, AccountPin, AccountPinKey, KeyRestriction, Membership, MembershipKey};
+use crate::store::key::{
+    self, AccountPin, AccountPinKey, Key as _, KeyRestriction, KeyRestrictionKey, Membership, MembershipKey,
+};
 use crate::store::reply::Outcome;
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::{ApplyError, Tx, at_most};
@@ -60,6 +62,49 @@ pub fn pin(rows: &dyn Rows, person: &Identity) -> Result<Option<AccountPin>, Row
 /// Returns whether the provider refuses `person`. They count as revoked until it confirms the same account again.
 pub(crate) fn is_refused(rows: &dyn Rows, person: &Identity) -> Result<bool, RowsError> {
     Ok(pin(rows, person)?.is_some_and(|pin| pin.is_refused))
+}
+
+/// Returns what all keys and console users of one person share: their name, and the tag of their site if that is another one.
+pub(crate) fn person_behind(holder: &Identity) -> (String, Option<u32>) {
+    let (id, tag) = guest_home(&holder.id).map_or_else(|| (holder.id.clone(), None), |(id, tag)| (id, Some(tag)));
+    match split_delegate(&id) {
+        Some((_, Delegate::Person(name))) => (name.to_owned(), tag),
+        _ => (id.clone(), tag),
+    }
+}
+
+/// Returns the pins of the person behind `holder` at all consoles. It reads two rows for each console.
+pub(crate) fn all_pins(rows: &dyn Rows, holder: &Identity) -> Result<Vec<(Identity, AccountPin)>, RowsError> {
+    let (person, mut found, mut after) = (person_behind(holder), Vec::new(), None::<AccountPinKey>);
+    while let Some((AccountPinKey(first), _)) = key::scan_after(rows, AccountPinKey::ALL, after.as_ref(), 1)?.pop() {
+        let console = first.id.split('/').next().unwrap_or_default();
+        if let Some(user) = Delegate::Person(&person.0).of(console)
+            && person_behind(&user) == person
+            && let Some(own) = pin(rows, &user)?
+        {
+            found.push((user, own));
+        }
+        // This character follows the slash, so the name comes after all users of the console.
+        let (role, id) = (first.role, format!("{console}0"));
+        after = Some(AccountPinKey(Identity { role, id }));
+    }
+    Ok(found)
+}
+
+/// Returns whether the provider of any console refuses the person behind `holder`. All their S3 keys then wait for a confirmation.
+pub(crate) fn is_refused_anywhere(rows: &dyn Rows, holder: &Identity) -> Result<bool, RowsError> {
+    Ok(all_pins(rows, holder)?.iter().any(|(_, pin)| pin.is_refused))
+}
+
+/// Returns whether an operator has made `holder` a console, by granting a directory to one of its people or groups.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn is_console(rows: &dyn Rows, holder: &Identity) -> Result<bool, RowsError> {
+    let (role, id) = (holder.role, format!("{}/", holder.id));
+    let prefix = KeyRestrictionKey::prefix(Identity { role, id });
+    let delegates = key::scan_prefix::<KeyRestrictionKey>(rows, &prefix, usize::MAX)?;
+    Ok(delegates.iter().any(|(_, own)| own.grants.is_some()))
 }
 
 /// Returns the groups that are stored for `person`.

@@ -4,6 +4,8 @@
 //!
 //! Invariant: a credential works only while its owner does, and one that has ended never works again.
 
+use std::collections::BTreeSet;
+
 use gabion_protocol::ids::Ino;
 use gabion_protocol::keys::{Identity, Role, is_person_name};
 use gabion_protocol::messages::master::{S3Owner, StoredS3Key};
@@ -64,6 +66,28 @@ pub(crate) fn works(rows: &dyn Rows, root: Ino, owner: Option<&S3Owner>) -> Resu
         Behind::Nobody(_) => Ok(true),
         Behind::Removed => Ok(false),
     }
+}
+
+/// Returns whether the key `name` of `owner` at the gateway's `root` waits for a provider to confirm its person again.
+pub(crate) fn is_suspended(rows: &dyn Rows, root: Ino, name: &str, owner: Option<&S3Owner>) -> Result<bool, RowsError> {
+    match behind(rows, root, owner)? {
+        Behind::Person(person) => delegates::is_refused_anywhere(rows, &person),
+        Behind::Nobody(top) => delegates::is_refused_anywhere(rows, &client(top.as_deref().unwrap_or(name))),
+        Behind::Removed => Ok(false),
+    }
+}
+
+/// Returns the owners of S3 keys who are the same person as `holder`.
+pub(crate) fn same_person(rows: &dyn Rows, holder: &Identity) -> Result<BTreeSet<Identity>, RowsError> {
+    let mut found = BTreeSet::from_iter(guest_grants::s3_owners(rows)?.into_keys());
+    for (row, stored) in all_s3_keys(rows)? {
+        if let S3Owner::Person(owner) = stored.key.owner.unwrap_or_else(|| S3Owner::Person(client(&row.name))) {
+            found.insert(owner);
+        }
+    }
+    let person = delegates::person_behind(holder);
+    found.retain(|owner| delegates::person_behind(owner) == person);
+    Ok(found)
 }
 
 /// Returns the holder of the client key that has the `name` of an S3 key, if that key is valid and has been granted or used.

@@ -5,6 +5,8 @@
 //!
 //! Invariant: once a path has had keys, no change of the namespace makes other ones valid there.
 
+use std::collections::BTreeSet;
+
 use gabion_protocol::access::Right;
 use gabion_protocol::access::s3::KEYS_DIRECTORY;
 use gabion_protocol::ids::Ino;
@@ -122,6 +124,19 @@ pub(crate) fn remembered(rows: &dyn Rows, root: &FsPath, after: &str, limit: usi
     Ok(Vec::from_iter(
         found.into_iter().map(|(mut row, _)| row.0.split_off(prefix.0.len())),
     ))
+}
+
+/// Returns the names that keys have ever had at all roots whose keys the reader of `rows` may manage.
+pub(crate) fn remembered_anywhere(rows: &dyn Rows) -> Result<BTreeSet<String>, RowsError> {
+    let mut names = BTreeSet::new();
+    for (row, _) in key::scan_prefix::<S3KeyNameKey>(rows, S3KeyNameKey::ALL, usize::MAX)? {
+        if let Some((root, name)) = row.0.split_once('\0')
+            && FsPath::parse(root).is_ok_and(|root| require(rows, &root).is_ok())
+        {
+            names.insert(name.to_owned());
+        }
+    }
+    Ok(names)
 }
 
 /// Deletes the keys of `directory`, if it has any.

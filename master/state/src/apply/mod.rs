@@ -111,7 +111,7 @@ pub fn apply(batch: &mut Batch<'_>, at: LogAt, command: &Command) -> Result<Repl
             person,
             account,
             verdict,
-        } => crate::features::name_pins::record(tx, person, account, *verdict),
+        } => crate::features::name_pins::report(tx, person, account, *verdict),
         Command::PinName {
             by,
             person,

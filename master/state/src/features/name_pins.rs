@@ -1,6 +1,9 @@
 //! Pins the name of a console user to an account at their provider, and records when that provider refuses them.
 //!
-//! Invariants: only an operator moves a pin. Whatever a person has held before [`AccountPin::since`] never works again.
+//! Invariants: only an operator gives a name to another account, even at another console. Whatever a person has held before
+//! [`AccountPin::since`] never works again.
+
+use std::collections::BTreeSet;
 
 use gabion_protocol::health::Event;
 use gabion_protocol::keys::Identity;
@@ -19,21 +22,78 @@ use crate::store::tx::{ApplyError, Tx, at_most};
 /// # Errors
 /// [`RowsError`] if the store fails or a row is damaged.
 pub fn state(rows: &dyn Rows, person: &Identity) -> Result<PinState, RowsError> {
-    let pin = delegates::pin(rows, person)?;
     Ok(PinState {
-        since: pin.as_ref().map_or(0, |pin| pin.since),
-        account: pin.map(|pin| pin.account),
+        since: delegates::pin(rows, person)?.map_or(0, |pin| pin.since),
+        account: account_of(rows, person)?,
         is_ended: keys::standing(rows, person)? == keys::Standing::Revoked,
     })
 }
 
-/// Returns whether a `verdict` about `account` changes the `pin` of its name.
-#[must_use]
-pub fn is_news(pin: Option<&AccountPin>, account: &ProviderAccount, verdict: Verdict) -> bool {
+/// Returns the account that has the name of `person`. Until it is pinned at their console, the other consoles decide. If those
+/// disagree, the subject is empty, so the name belongs to nobody.
+fn account_of(rows: &dyn Rows, person: &Identity) -> Result<Option<ProviderAccount>, RowsError> {
+    if let Some(own) = delegates::pin(rows, person)? {
+        return Ok(Some(own.account));
+    }
+    let accounts = delegates::all_pins(rows, person)?
+        .into_iter()
+        .map(|(_, pin)| pin.account);
+    Ok(accounts.reduce(|mut first, other| {
+        if first != other {
+            first.subject.clear();
+        }
+        first
+    }))
+}
+
+/// Returns whether the name of `person` belongs to another account than this one.
+pub(crate) fn is_taken(rows: &dyn Rows, person: &Identity, account: &ProviderAccount) -> Result<bool, RowsError> {
+    Ok(account_of(rows, person)?.is_some_and(|pinned| pinned != *account))
+}
+
+fn is_news(pin: Option<&AccountPin>, account: &ProviderAccount, verdict: Verdict) -> bool {
     pin.is_none_or(|pin| pin.account == *account && pin.is_refused != (verdict == Verdict::Refused))
 }
 
-/// Records what the provider has said about the `account` that uses the name of `person`.
+/// Returns the console users whose pins change if the console of `person` reports a `verdict` about `account`. A confirmation counts for
+/// all consoles, because the one that has reported the refusal may be gone.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn concerned(
+    rows: &dyn Rows,
+    person: &Identity,
+    account: &ProviderAccount,
+    verdict: Verdict,
+) -> Result<BTreeSet<Identity>, RowsError> {
+    let mut found = BTreeSet::new();
+    if is_taken(rows, person, account)? {
+        return Ok(found);
+    }
+    if is_news(delegates::pin(rows, person)?.as_ref(), account, verdict) {
+        found.insert(person.clone());
+    }
+    if verdict == Verdict::Confirmed {
+        let pins = delegates::all_pins(rows, person)?.into_iter();
+        found.extend(pins.filter_map(|(user, pin)| is_news(Some(&pin), account, verdict).then_some(user)));
+    }
+    Ok(found)
+}
+
+/// Records what the console of `person` reports about the `account` that uses their name.
+pub(crate) fn report(
+    tx: &mut Tx<'_>,
+    person: &Identity,
+    account: &ProviderAccount,
+    verdict: Verdict,
+) -> Result<Outcome, ApplyError> {
+    for user in concerned(tx.rows(), person, account, verdict)? {
+        record(tx, &user, account, verdict)?;
+    }
+    Ok(Outcome::Done)
+}
+
+/// Records what the provider has said about `account` in the pin of `person` alone.
 pub(crate) fn record(
     tx: &mut Tx<'_>,
     person: &Identity,
@@ -62,22 +122,35 @@ pub(crate) fn assign(
     if keys::restriction(tx.rows(), by)?.is_revoked {
         return Err(Refusal::KeyRevoked { key: by.clone() }.into());
     }
-    if !move_to(tx, person, account)? {
+    let ended = move_to(tx, person, account)?;
+    if ended.is_empty() {
         return Ok(Outcome::Done);
     }
-    owners::withdraw_guest_keys(tx, person)?;
+    for owner in &ended {
+        owners::withdraw_guest_keys(tx, owner)?;
+    }
     events::record(tx, event, &HealthChange::Nothing)
 }
 
-/// Gives the name of `person` to `account`, and returns whether that is a change.
-pub(crate) fn move_to(tx: &mut Tx<'_>, person: &Identity, account: &ProviderAccount) -> Result<bool, ApplyError> {
-    if delegates::pin(tx.rows(), person)?.is_some_and(|old| old.account == *account) {
-        return Ok(false);
-    }
+/// Gives the name of `person` to `account`, and returns the owners whose S3 keys end with that. There are none if nothing changes.
+pub(crate) fn move_to(
+    tx: &mut Tx<'_>,
+    person: &Identity,
+    account: &ProviderAccount,
+) -> Result<BTreeSet<Identity>, ApplyError> {
+    let mut ended = match delegates::pin(tx.rows(), person)? {
+        Some(old) if old.account == *account => return Ok(BTreeSet::new()),
+        // The keys that wait for the former account must not resume for the new one.
+        Some(old) if old.is_refused => owners::same_person(tx.rows(), person)?,
+        _ => BTreeSet::new(),
+    };
+    ended.insert(person.clone());
     let since = end_sessions(tx, person)?;
-    owners::end_credentials(tx, person)?;
+    for owner in &ended {
+        owners::end_credentials(tx, owner)?;
+    }
     store(tx, person, account, since, false)?;
-    Ok(true)
+    Ok(ended)
 }
 
 /// Forgets the groups of `person`, and returns the new value of [`AccountPin::since`].

@@ -81,8 +81,9 @@ pub fn page(rows: &dyn Rows, asker: &Identity, root: &FsPath, after: &str) -> Re
             found.insert(guest.name.clone(), ListedS3Key::Guest(guest, owner));
         }
         for (name, stored) in own.list(rows, after, usize::MAX)? {
-            // The keys of a person whom the provider refuses are kept, but do not work.
-            if owners::works(rows, directory, stored.key.owner.as_ref())? {
+            if owners::is_suspended(rows, directory, &name, stored.key.owner.as_ref())? {
+                found.insert(name.clone(), ListedS3Key::Suspended(name, stored));
+            } else if owners::works(rows, directory, stored.key.owner.as_ref())? {
                 found.insert(name.clone(), ListedS3Key::Own(name, stored));
             }
         }
@@ -105,19 +106,16 @@ pub fn page(rows: &dyn Rows, asker: &Identity, root: &FsPath, after: &str) -> Re
     Ok(S3KeyPage { keys, more, state })
 }
 
-/// Returns a page of the names `after` one that the keys at `root` have ever had.
+/// Returns a page of the names `after` one that keys have ever had, at `root` or at another root whose keys the reader may manage.
 ///
 /// # Errors
 /// A refusal unless the reader of `rows` may manage the keys.
 pub fn names_page(rows: &dyn Rows, root: &FsPath, after: &str) -> Result<Vec<String>, ApplyError> {
     s3_keys::require(rows, root)?;
-    let directory = if_allowed(names::find_directory(rows, root))?;
-    // The names of a moved root stay at its former path until it is settled.
-    let path = match directory.map(|directory| own_keys(rows, root, directory)).transpose()? {
-        Some(OwnKeys::Rows { path, .. }) => path,
-        _ => root.clone(),
-    };
-    Ok(s3_keys::remembered(rows, &path, after, PAGE_KEYS_MAX)?)
+    let all = s3_keys::remembered_anywhere(rows)?.into_iter();
+    Ok(Vec::from_iter(
+        all.filter(|name| name.as_str() > after).take(PAGE_KEYS_MAX),
+    ))
 }
 
 /// Makes `change` to the keys of the gateway at `root`.
@@ -178,15 +176,17 @@ pub(crate) fn change(
             if let S3Scope::Bucket(bucket) = scope {
                 s3_buckets::bind_new_keys(tx, directory, &bucket)?;
             }
+            // A suspended key can still be changed.
+            let has_new_owner = old.as_ref().is_none_or(|old| old.key.owner != owner);
             match owners::behind(tx.rows(), directory, owner.as_ref())? {
-                Behind::Person(owner) if !owners::is_valid(tx.rows(), &owner)? => {
+                Behind::Person(owner) if has_new_owner && !owners::is_valid(tx.rows(), &owner)? => {
                     return Err(Refusal::OwnerRevoked { owner }.into());
                 }
                 Behind::Removed => return Err(UNEXPECTED.into()),
                 Behind::Person(_) | Behind::Nobody(_) => {}
             }
             // The keys below it may now have too many parents.
-            if old.is_some_and(|old| old.key.owner != owner) {
+            if old.is_some() && has_new_owner {
                 owners::sweep(tx)?;
             }
             (if replaces.is_some() { "changed" } else { "added" }, name)

@@ -23,8 +23,8 @@ use crate::namespace::entries;
 use crate::namespace::snapshot_search::Trace;
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::store::key::{
-    self, AttributesKey, FormerPlace, HistoryKey, Inode, InodeKey, Key as _, SnapshotAuthorKey, SnapshotKey, TrashKey, TrashPathKey,
-    TrashRecord, Value as _,
+    self, AttributesKey, FormerPlace, HistoryKey, Inode, InodeKey, Key as _, SnapshotAuthorKey, SnapshotKey, TrashKey,
+    TrashPathKey, TrashRecord, Value as _,
 };
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::if_allowed;

@@ -2,6 +2,7 @@
 
 use gabion_client::terminal::{Columns, Failure, Format, Table, or_dash, text, time};
 use gabion_client::{Credential, ErrorCode};
+use gabion_protocol::messages::master::CredentialKind;
 use serde::Serialize;
 
 use super::key::{key_json, shown_access, table};
@@ -38,7 +39,13 @@ pub(super) async fn show(context: &Context, name: &str, format: Format) -> Resul
             }
         }
         Ok(())
-    })
+    })?;
+    if format == Format::Table && person.credentials.iter().any(|one| one.kind == CredentialKind::S3Key) {
+        context.say(
+            "temporary credentials and presigned URLs are not stored, so they are not listed; they end with their S3 key",
+        );
+    }
+    Ok(())
 }
 
 fn credential_json(credential: &Credential) -> impl Serialize {

@@ -62,7 +62,14 @@ pub(crate) struct AccessKey {
     /// Whether a session token describes the key, which the masters then do not have.
     #[serde(skip)]
     pub(crate) is_temporary: bool,
+    /// Set while the key does not work because of its owner.
+    #[serde(skip)]
+    pub(crate) suspension: Option<Suspension>,
 }
+
+/// A sign-in provider refuses the owner of a key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Suspension;
 
 /// The key whose rights a service account or a temporary credential has.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -134,6 +141,10 @@ impl AccessKey {
                 number: stored.number,
                 owner: stored.key.owner,
                 ..serde_json::from_slice(&stored.key.value.0).ok()?
+            }),
+            ListedS3Key::Suspended(name, stored) => Some(Self {
+                suspension: Some(Suspension),
+                ..Self::of_listed(ListedS3Key::Own(name, stored))?
             }),
             ListedS3Key::Guest(guest, owner) => Self::of_guest(guest).map(|key| Self { owner, ..key }),
         }
@@ -225,7 +236,7 @@ impl AccessKey {
     }
 
     pub(crate) fn is_disabled(&self) -> bool {
-        self.imported.as_ref().is_some_and(|imported| imported.is_disabled)
+        self.suspension.is_some() || self.imported.as_ref().is_some_and(|imported| imported.is_disabled)
     }
 
     pub(crate) fn has_expired(&self, now_ms: i64) -> bool {

@@ -95,7 +95,7 @@ impl KeyStore {
         let is_replaced = match self.before_upgrade(self.files.replace(key, changed)).await? {
             Some((is_replaced, _)) => is_replaced,
             None => match self.rows().await?.into_iter().find(|listed| listed.name() == key.name) {
-                Some(ref listed @ ListedS3Key::Own(_, ref old))
+                Some(ref listed @ (ListedS3Key::Own(_, ref old) | ListedS3Key::Suspended(_, ref old)))
                     if AccessKey::of_listed(listed.clone()).as_ref() == Some(key) =>
                 {
                     self.put(changed, Some(old.revision)).await?
@@ -156,7 +156,7 @@ impl KeyStore {
         Ok(listed.map(|key| (key.name.clone(), key)).chain(own).collect())
     }
 
-    /// Returns the names that keys have ever had here. The masters record them once the upgrade is finished.
+    /// Returns the names that keys have ever had, here or at another root. The masters record them once the upgrade is finished.
     pub(crate) async fn used_names(&self) -> Result<BTreeSet<String>, Error> {
         match self.before_upgrade(async { Ok(()) }).await? {
             Some(_) => Ok(BTreeSet::new()),

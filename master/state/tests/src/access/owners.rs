@@ -199,6 +199,68 @@ fn the_keys_of_a_refused_person_wait_for_the_same_account() {
 }
 
 #[test]
+fn a_refusal_stops_all_s3_keys_of_the_person_and_no_other_account_gets_them() {
+    let (mut machine, mut root) = start();
+    for name in ["a/bob", "web/ann", "web/bob", "web-2/ann"] {
+        record(&mut machine, name, Verdict::Confirmed);
+    }
+    let keys = [("ann", "ann"), ("bob", "bob"), ("laptop", "web/ann")];
+    root.run_all(&mut machine, keys.map(|(name, owner)| put(name, person(owner), None)));
+    let job = put("job", parent(&machine, "ann"), None);
+    root.run_all(&mut machine, [job]);
+    record(&mut machine, "web-2/ann", Verdict::Refused);
+    // Neither of these deletes the waiting keys, or lets them work.
+    machine.change_keys(KeyChange::Revoke(identity("web-2")));
+    record(&mut machine, "web/bob", Verdict::Confirmed);
+    assert_eq!(names(&machine, "/s3"), "bob");
+    record(&mut machine, "web/ann", Verdict::Confirmed);
+    assert_eq!(names(&machine, "/s3"), "ann bob job laptop");
+
+    record(&mut machine, "web/ann", Verdict::Refused);
+    let pin = Command::PinName {
+        by: identity("root"),
+        person: identity("web/ann"),
+        account: account("2"),
+        event: note("KEYS_CHANGED", "changed", 1),
+    };
+    machine.apply(&pin).0.unwrap();
+    assert_eq!(names(&machine, "/s3"), "bob");
+    machine.check();
+}
+
+#[test]
+fn a_name_keeps_its_account_at_a_console_with_another_key() {
+    let (mut machine, _) = start();
+    let subject_after_sign_in = |machine: &mut Machine, name: &str, subject: &str| {
+        let command = Command::RecordVerdict {
+            person: identity(name),
+            account: account(subject),
+            verdict: Verdict::Confirmed,
+        };
+        machine.apply(&command).0.unwrap();
+        let state = gabion_state::name_pins::state(&machine.rows, &identity(name)).unwrap();
+        state.account.unwrap().subject
+    };
+    assert_eq!(subject_after_sign_in(&mut machine, "web/ann", "1"), "1");
+    machine.change_keys(KeyChange::Revoke(identity("web")));
+    assert_eq!(subject_after_sign_in(&mut machine, "new/ann", "2"), "1");
+    assert_eq!(subject_after_sign_in(&mut machine, "new/bob", "2"), "2");
+
+    let pin = Command::PinName {
+        by: identity("root"),
+        person: identity("new/ann"),
+        account: account("3"),
+        event: note("KEYS_CHANGED", "changed", 1),
+    };
+    machine.apply(&pin).0.unwrap();
+    assert_eq!(subject_after_sign_in(&mut machine, "new/ann", "1"), "3");
+    for subject in ["1", "3"] {
+        assert_eq!(subject_after_sign_in(&mut machine, "third/ann", subject), "");
+    }
+    machine.check();
+}
+
+#[test]
 fn the_upgrade_gives_a_key_to_its_namesake_and_reports_the_others() {
     let mut machine = Machine::new();
     machine.apply(&Command::SetLevel { level: LEVEL_MIN }).0.unwrap();

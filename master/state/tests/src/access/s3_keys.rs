@@ -34,8 +34,9 @@ pub(super) fn withdraw_key(root: &str, name: &str) -> ClientCommand {
 
 pub(super) fn stored(machine: &Machine, root: &str) -> (Vec<(String, StoredS3Key)>, S3RootState) {
     let page = page(&machine.rows, &identity("root"), &path(root), "").unwrap();
-    let own = page.keys.into_iter().map(|listed| match listed {
-        ListedS3Key::Own(name, key) => (name, key),
+    let own = page.keys.into_iter().filter_map(|listed| match listed {
+        ListedS3Key::Own(name, key) => Some((name, key)),
+        ListedS3Key::Suspended(..) => None,
         ListedS3Key::Guest(guest, _) => panic!("{guest:?}"),
     });
     (own.collect(), page.state)
@@ -164,7 +165,7 @@ fn a_moved_root_keeps_its_keys_but_shows_them_to_no_other_manager() {
 }
 
 #[test]
-fn the_names_of_keys_follow_their_root_and_outlast_it() {
+fn the_names_of_keys_outlast_their_root_and_count_at_others() {
     let (mut machine, mut root) = with_keys();
     let used = |machine: &Machine, at, after| names_page(&machine.rows, &path(at), after).unwrap().join(" ");
     let others = [
@@ -175,12 +176,14 @@ fn the_names_of_keys_follow_their_root_and_outlast_it() {
     ];
     root.run_all(&mut machine, others);
     root.run_all(&mut machine, [withdraw_key("/s3", "a"), rename("/s3", "/new", false)]);
-    assert_eq!(used(&machine, "/new", ""), "a b");
+    assert_eq!(used(&machine, "/new", ""), "a b x y");
     root.run_all(&mut machine, [add("/new", "c"), remove("/new", true), mkdir("/s3")]);
     machine.settle();
-    assert_eq!(used(&machine, "/s3", ""), "a b");
-    assert_eq!(used(&machine, "/new", ""), "a b c");
-    assert_eq!(used(&machine, "/new", "b"), "c");
+    assert_eq!(used(&machine, "/s3", ""), "a b c x y");
+    assert_eq!(used(&machine, "/new", "b"), "c x y");
+    machine.change_keys(grant("ann", "/s33", Right::Manage));
+    let seen = machine.read_as("ann", |rows| names_page(rows, &path("/s33"), "").unwrap());
+    assert_eq!(seen, ["y"]);
     machine.check();
 }
 

@@ -90,13 +90,15 @@ pub enum S3RootState {
     Displaced,
 }
 
-/// An S3 key that is valid at a gateway. Append only.
+/// An S3 key of a gateway. Append only.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ListedS3Key {
     /// A key of this site, with its name.
     Own(String, StoredS3Key),
     /// A key that a mirror has taken over from its other site, and its owner. If that is a key, it is a guest too.
     Guest(GuestS3Key, Option<S3Owner>),
+    /// A key of this site that does not work for now, because a sign-in provider refuses its owner.
+    Suspended(String, StoredS3Key),
 }
 
 impl ListedS3Key {
@@ -104,7 +106,7 @@ impl ListedS3Key {
     #[must_use]
     pub fn name(&self) -> &str {
         match self {
-            Self::Own(name, _) | Self::Guest(GuestS3Key { name, .. }, _) => name,
+            Self::Own(name, _) | Self::Suspended(name, _) | Self::Guest(GuestS3Key { name, .. }, _) => name,
         }
     }
 }

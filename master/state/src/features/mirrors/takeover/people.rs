@@ -119,10 +119,12 @@ pub(super) fn update_pin(
     // An empty subject is the other site's answer to a move at this one.
     let has_moved = pin_of(old).is_none_or(|(former, _)| former != account) && !account.subject.is_empty();
     if has_moved && delegates::pin(tx.rows(), &guest)?.is_some() {
-        name_pins::move_to(tx, &guest, account)?;
+        let ended = name_pins::move_to(tx, &guest, account)?;
         // A promoted site does not learn which S3 keys are left.
         if takeover.is_active {
-            owners::withdraw_guest_keys(tx, &guest)?;
+            for owner in &ended {
+                owners::withdraw_guest_keys(tx, owner)?;
+            }
         }
     }
     name_pins::record(tx, &guest, account, *verdict).map(drop)
@@ -160,7 +162,10 @@ pub(super) fn adopt_pin(
     verdict: Verdict,
 ) -> Result<(), ApplyError> {
     let person = owners::client(name);
-    if person.is_delegate() && delegates::pin(tx.rows(), &person)?.is_none() {
+    if person.is_delegate()
+        && delegates::pin(tx.rows(), &person)?.is_none()
+        && !name_pins::is_taken(tx.rows(), &person, account)?
+    {
         name_pins::record(tx, &person, account, verdict)?;
     }
     Ok(())

@@ -13,7 +13,7 @@ use gabion_protocol::path::FsPath;
 use super::source::{BATCH, Candidates, Source};
 use super::{buckets, people, table};
 use crate::access::s3_keys::{self, OwnKeys};
-use crate::access::{guest_grants, inodes, owners};
+use crate::access::{delegates, guest_grants, inodes, owners};
 use crate::cluster::events;
 use crate::history::lookup;
 use crate::migrate::s3_keys::make_void;
@@ -265,7 +265,9 @@ pub(super) fn works(
         }
         match owner(taken.admitted()) {
             None => return Ok(true),
-            Some(S3Owner::Person(person)) => return owners::is_valid(rows, &person),
+            Some(S3Owner::Person(person)) => {
+                return Ok(owners::is_valid(rows, &person)? && !delegates::is_refused_anywhere(rows, &person)?);
+            }
             Some(S3Owner::Key { name: parent, number }) => (name, expected) = (parent, Some(number)),
         }
     }

@@ -29,7 +29,9 @@ impl World {
 
     fn listed_s3_keys(&self) -> Vec<ListedS3Key> {
         let page = s3_keys::page(&self.machine.rows, &identity("root"), &FsPath::root(), "");
-        page.unwrap().keys
+        let mut keys = page.unwrap().keys;
+        keys.retain(|key| !matches!(key, ListedS3Key::Suspended(..)));
+        keys
     }
 
     fn s3_key_names(&self) -> Vec<String> {
@@ -324,6 +326,21 @@ fn the_s3_keys_of_a_refused_person_stop_in_a_mirror_that_their_console_cannot_us
     assert_eq!(away.gaps(), ["S3_OWNER_MISSING"]);
     away.act(MirrorAction::Promote).unwrap();
     assert_eq!(away.s3_key_names(), ["bob"]);
+}
+
+#[test]
+fn a_refusal_stops_the_other_s3_keys_of_the_person_at_both_sites() {
+    let (mut home, mut away) = with_bucket();
+    home.machine.change_keys(grant("web", "/out", Write));
+    for name in ["ann", "bob"] {
+        record(&mut home, identity(&format!("web/{name}")), name, Verdict::Confirmed);
+        home.add_s3_keys(name);
+    }
+    record(&mut home, identity("web/ann"), "ann", Verdict::Refused);
+    away.follow_with_items(&mut home, 2);
+    away.act(MirrorAction::Promote).unwrap();
+    assert_eq!(home.s3_key_names(), ["bob", "bob-app"]);
+    assert_eq!(away.s3_key_names(), ["bob", "bob-app"]);
 }
 
 #[test]
