@@ -36,6 +36,9 @@ use std::process::ExitCode;
 use clap::Parser as _;
 use gabion_client::terminal::Failure;
 use gabion_protocol::process;
+// This is for the simulation, and is not part of the stable interface.
+#[doc(hidden)]
+pub use sign_in::simulated::LinkCall;
 
 /// Returns the description of the command line, from which manual pages are made.
 #[must_use]

@@ -4,6 +4,7 @@ use std::io::{IsTerminal as _, Write as _};
 use std::sync::Arc;
 
 use gabion_client::terminal::Failure;
+use gabion_client::terminal::people::UserNames;
 use gabion_client::{ErrorCode, FsPath, Right, Rights, Role};
 use gabion_http::{Acceptor, CertificateFiles};
 use gabion_protocol::output::{data, note};
@@ -47,7 +48,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         .cluster
         .config()?
         .with_tls(arguments.url.as_ref().map(|_| gabion_client::ClientTls::Require));
-    let people = People::connect(config.clone(), arguments.transfers.into()).await?;
+    let people = People::connect(config.clone(), arguments.transfers.into(), UserNames::here()).await?;
     let (client, origin) = (
         people.console().clone(),
         arguments.url.as_ref().map(|url| url.origin().ascii_serialization()),

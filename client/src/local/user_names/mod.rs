@@ -142,7 +142,8 @@ impl UserNames {
     /// # Errors
     /// If that service fails.
     pub fn account(&self, name: &str) -> std::io::Result<Option<gabion_protocol::permissions::Account>> {
-        let Some(user) = User::from_name(name)? else {
+        let found = self.users.0.as_ref().map(|_| User::from_name(name));
+        let Some(user) = found.transpose()?.flatten() else {
             return Ok(None);
         };
         let numbers = nix::unistd::getgrouplist(&std::ffi::CString::new(name)?, user.gid)?;

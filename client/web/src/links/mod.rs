@@ -135,7 +135,7 @@ impl Console {
     }
 
     /// Returns the files of the person who has created a link. One without a `name` has used the console's own key.
-    async fn creator(&self, name: Option<&str>) -> Result<Files> {
+    pub(crate) async fn creator(&self, name: Option<&str>) -> Result<Files> {
         match name {
             Some(name) => {
                 self.people

@@ -7,6 +7,7 @@ mod claims;
 mod confirmations;
 pub(crate) mod people;
 pub(crate) mod provider;
+pub(crate) mod simulated;
 
 use std::sync::LazyLock;
 

@@ -54,7 +54,7 @@ pub(crate) struct People {
 
 impl People {
     /// Connects with the console's own key. At most `transfers` large ones will run at once.
-    pub(crate) async fn connect(mut config: Config, transfers: usize) -> Result<Self, Error> {
+    pub(crate) async fn connect(mut config: Config, transfers: usize, names: UserNames) -> Result<Self, Error> {
         (config.memory_bytes_max, config.disk_cache) = (CLIENT_BYTES, None);
         let (client, all) = (
             Client::connect(config.clone()).await?.without_symlinks(),
@@ -69,7 +69,7 @@ impl People {
             },
             connected: Mutex::new(LruCache::new(CLIENTS_MAX)),
             transfers: (all, transfers),
-            names: Arc::new(UserNames::here()),
+            names: Arc::new(names),
         })
     }
 

@@ -13,7 +13,7 @@ use ring::{digest, hmac};
 use tokio::net::TcpStream;
 use tokio_util::task::AbortOnDropHandle;
 
-/// The secret of every access key.
+/// The secret of every stored access key.
 pub(super) const SECRET: &str = "simulated-secret";
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 /// The read timeout of the AWS command line.
@@ -25,11 +25,13 @@ pub(super) const IN_PATH: &AsciiSet = &IN_QUERY.remove(b'/');
 pub(super) type Pairs<'a> = &'a [(&'a str, &'a str)];
 
 /// A client of one gateway.
-#[derive(Clone)]
+#[derive(Debug, Clone)]
 pub(crate) struct S3 {
     pub(super) address: SocketAddr,
     /// Without an access key, requests are not signed.
     pub(super) key: Option<String>,
+    /// The secret and the token of temporary credentials.
+    pub(super) session: Option<[String; 2]>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -98,7 +100,7 @@ fn sha256(bytes: &[u8]) -> String {
 }
 
 /// Adds the headers of a signature of version 4.
-fn sign(key: &str, [method, path, query]: [&str; 3], headers: &mut BTreeMap<&str, String>, body: &[u8]) {
+fn sign([key, secret]: [&str; 2], [method, path, query]: [&str; 3], headers: &mut BTreeMap<&str, String>, body: &[u8]) {
     let (time, payload) = (
         jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string(),
         sha256(body),
@@ -110,12 +112,13 @@ fn sign(key: &str, [method, path, query]: [&str; 3], headers: &mut BTreeMap<&str
         .flat_map(|(name, value)| [*name, ":", value, "\n"])
         .collect();
     let request = sha256([method, path, query, &lines, &names, &payload].join("\n").as_bytes());
-    let scope = format!("{}/us-east-1/s3/aws4_request", &time[..8]);
+    let service = if (method, path) == ("POST", "/") { "sts" } else { "s3" };
+    let scope = format!("{}/us-east-1/{service}/aws4_request", &time[..8]);
     let text = [ALGORITHM, &time, &scope, &request].join("\n");
     let signature = hex(scope
         .split('/')
         .chain([&*text])
-        .fold(format!("AWS4{SECRET}").into_bytes(), |key, step| {
+        .fold(format!("AWS4{secret}").into_bytes(), |key, step| {
             hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), step.as_bytes())
                 .as_ref()
                 .to_vec()
@@ -152,6 +155,19 @@ impl S3 {
         })
     }
 
+    /// Returns a client with temporary credentials of this one's key, which outlast the run.
+    pub(crate) async fn assume_role(&self) -> Result<Self, S3Error> {
+        let form = [("content-type", "application/x-www-form-urlencoded")];
+        let fields = b"Action=AssumeRole&Version=2011-06-15&DurationSeconds=604800";
+        let response = self.request("POST", "", &[], &form, fields).await?;
+        let field = |name: &str| elements(response.text(), name).concat();
+        Ok(Self {
+            address: self.address,
+            key: Some(field("AccessKeyId")),
+            session: Some([field("SecretAccessKey"), field("SessionToken")]),
+        })
+    }
+
     fn build(
         &self,
         method: &str,
@@ -171,7 +187,12 @@ impl S3 {
             ("content-length", body.len().to_string()),
         ]);
         if let Some(key) = &self.key {
-            sign(key, [method, &path, &query], &mut headers, body);
+            let mut secret = SECRET;
+            if let Some([own, token]) = &self.session {
+                secret = own.as_str();
+                headers.insert("x-amz-security-token", token.clone());
+            }
+            sign([key.as_str(), secret], [method, &path, &query], &mut headers, body);
         }
         let request = Request::builder()
             .method(method)

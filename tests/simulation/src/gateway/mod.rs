@@ -102,6 +102,7 @@ impl Gateway {
         S3 {
             address: (self.host.ip(), PORT).into(),
             key: None,
+            session: None,
         }
     }
 

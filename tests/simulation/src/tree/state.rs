@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use rustix::io::Errno;
 
-use super::accesses::Access;
+use super::accesses::{self, Access};
 use super::doors::mounted::{ONLY_CLOSE_FAILED, is_outage};
 use super::doors::{Door, Doors, library};
 use super::model::call::{Action, Call, DIRECTORY_MODE};
@@ -226,6 +226,9 @@ impl Tree {
         if has_succeeded || (result.is_ok() && is_synced) {
             found.check(&expected, &facts);
             found.check_links(&expected, &self.settings);
+        }
+        if !self.is_away {
+            accesses::notice(&mut self.accesses, &found);
         }
         self.image = found.clone();
         self.records.push(Record {

@@ -4,18 +4,24 @@
 //! a bucket beside it. The gateway's whole directory is restored in place.
 
 use gabion_client::procedures::restore::{Choice, Options, Source};
-use gabion_client::{Client, CopyOptions, FsPath, TrashRef};
+use gabion_client::{Client, CopyOptions, CreateOptions, FsPath, TrashRef};
 
 use crate::faults::choose;
 use crate::operators::upgrade;
 use crate::tree::accesses::{self, Kind};
 use crate::tree::feature::Feature;
+use crate::tree::model::call::Action;
 use crate::tree::restores;
 use crate::tree::site::{BUCKET, BUCKETS, elsewhere, must};
 use crate::tree::state::Tree;
 use crate::workload::{next_number, one_in, path};
 
 const SNAPSHOT: &str = "before";
+/// The file of a link in a bucket beside the tree.
+const SHARED: &str = "/shared";
+const SHAREABLE: u32 = 0o666;
+/// A user who, like the people of a console, owns nothing in the tree.
+const STRANGER: u32 = u32::MAX;
 
 #[derive(Default)]
 pub(super) struct Leavers;
@@ -43,7 +49,7 @@ impl Feature for Leavers {
             return;
         }
         let kind = Kind::random(tree);
-        if tree.is_calm && one_in(2) {
+        if tree.is_calm && (kind == Kind::LinkContent || one_in(2)) {
             return Box::pin(end_and_return(tree, kind)).await;
         }
         for index in accesses::current(tree) {
@@ -53,13 +59,24 @@ impl Feature for Leavers {
                 accesses::verify(tree, &tree.accesses[index..=index], "end access", None).await;
             }
         }
-        Box::pin(accesses::give(tree, kind, BUCKET)).await;
+        let file = tree.image.any_file("").unwrap_or_default();
+        if kind.is_link() && !Box::pin(make_shareable(tree, &file)).await {
+            return;
+        }
+        Box::pin(accesses::give(tree, kind, BUCKET, &file)).await;
         tree.meet(Self::NAME, "");
     }
 
     async fn check(&mut self, tree: &mut Tree) {
         accesses::verify(tree, &tree.accesses, "the final check", None).await;
     }
+}
+
+/// Opens a `file` of the tree to everybody, and returns whether they can now read and write it.
+async fn make_shareable(tree: &mut Tree, file: &str) -> bool {
+    tree.image.content(file).is_some()
+        && tree.call(&Action::SetMode(SHAREABLE).at(file)).await
+        && tree.image.can_open(STRANGER, file, 0o6)
 }
 
 async fn rename(admin: &Client, from: &FsPath, to: &FsPath) {
@@ -71,6 +88,11 @@ async fn end_and_return(tree: &mut Tree, kind: Kind) {
     let (admin, name) = (tree.site.admin.clone(), format!("side{}", next_number()));
     let (bucket, copy, away) = (path(&format!("{BUCKETS}/{name}")), elsewhere(), elsewhere());
     must(async || admin.create_dir_all(&path(&format!("{bucket}/directory"))).await).await;
+    if kind.is_link() {
+        let file = path(&format!("{bucket}{SHARED}"));
+        must(async || admin.create_empty(&file, CreateOptions::default()).await).await;
+        must(async || admin.set_attributes(&file, Some(SHAREABLE), None).await).await;
+    }
     let way = choose(&[
         Return::SnapshotInPlace,
         Return::SnapshotElsewhere,
@@ -84,7 +106,7 @@ async fn end_and_return(tree: &mut Tree, kind: Kind) {
     if matches!(way, Return::EarlierRoot) {
         must(async || admin.create_snapshot(&root, SNAPSHOT).await).await;
     }
-    let index = accesses::give(tree, kind, &name).await;
+    let index = Box::pin(accesses::give(tree, kind, &name, SHARED)).await;
     must(async || admin.copy_tree(&bucket, &copy, CopyOptions::default()).await).await;
     match way {
         Return::Root => {
