@@ -15,7 +15,7 @@ pub const OBJECT_ACL: &str = "s3.acl";
 pub const CONTENT_DESCRIPTIONS: [&str; 3] = ["s3.meta.mtime", "s3.meta.md5chksum", "s3.meta.s3cmd-attrs"];
 /// Begins the names of a bucket's settings.
 pub const BUCKET_PREFIX: &str = "s3-bucket.";
-/// Identifies a bucket to which keys are bound. It repeats [`CREATED`], which plain directories and the records of removed ones lack.
+/// Identifies a bucket. A restore and a mirror keep it, but a copy gets another. For a bucket without it, [`CREATED`] counts.
 pub const BUCKET_ID: &str = "s3-bucket.id";
 /// The policy of a bucket up to release 0.4.0. A bucket whose access settings are a row has their digest here.
 pub const POLICY: &str = "s3-bucket.policy";

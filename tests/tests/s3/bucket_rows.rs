@@ -16,6 +16,16 @@ fn gabion(cluster: &Cluster, lines: &[&str]) {
     }
 }
 
+/// Gives the bucket at `path` a fixed, early time of creation.
+fn backdate(cluster: &Cluster, path: &str) {
+    let (name, value) = (CREATED.to_owned(), b"1".to_vec());
+    let update = AttributeUpdate {
+        changes: vec![AttributeChange::Set { name, value }],
+        ..AttributeUpdate::default()
+    };
+    Attributes::new(cluster).update(path, update);
+}
+
 #[track_caller]
 fn assert_closed(s3: &Gateway, key: &Key) {
     for (method, target) in [("GET", "/data/k"), ("GET", "/data"), ("PUT", "/data/new")] {
@@ -81,14 +91,7 @@ fn the_time_of_creation_that_a_gateway_gives_to_a_bucket_does_not_decide_a_resto
     gabion(&cluster, &["rm /s3/data/k", "rm -r /s3/data"]);
     s3.create_bucket("data");
     // That is what a gateway with a slow clock would have written.
-    let update = AttributeUpdate {
-        changes: vec![AttributeChange::Set {
-            name: CREATED.to_owned(),
-            value: b"1".to_vec(),
-        }],
-        ..AttributeUpdate::default()
-    };
-    Attributes::new(&cluster).update("/s3/data", update);
+    backdate(&cluster, "/s3/data");
     let refused = cluster.gabion().args(["trash", "restore", "/s3/data/k"]).run();
     assert!(refused.stderr.contains("is another bucket now"), "{refused}");
     s3.request("GET", "/data/k").fails(404, "NoSuchKey");
@@ -110,6 +113,51 @@ fn a_key_binds_to_a_plain_directory_too() {
     for key in [&before, &after] {
         s3.request("GET", "/data/k").key(key).ok();
     }
+}
+
+#[test]
+fn a_key_does_not_pass_on_from_a_directory_that_no_gateway_has_used() {
+    let (cluster, s3) = start(&[]);
+    gabion(&cluster, &["rm -r --now /s3/data"]);
+    let early = s3.add_key(&["early", "--bucket", "data"]);
+    gabion(&cluster, &["mkdir /s3/data", "mv /s3/data /away"]);
+    s3.create_bucket("data");
+    put(&s3, "/data/k", "new");
+    assert_closed(&s3, &early);
+    gabion(&cluster, &["rm -r --now /s3/data", "mv /away /s3/data"]);
+    s3.request("DELETE", "/data?policy").ok();
+    s3.request("PUT", "/data/k").key(&early).ok();
+}
+
+#[test]
+fn two_copies_of_a_bucket_do_not_share_their_keys() {
+    let (cluster, s3) = start(&[]);
+    put(&s3, "/data/k", "bytes");
+    let original = s3.add_key(&["original", "--bucket", "data"]);
+    let copy_anew = |lines: &[&str]| {
+        gabion(&cluster, lines);
+        gabion(&cluster, &["cp -r /template /s3/data"]);
+        s3.request("DELETE", "/data?policy").ok();
+    };
+    copy_anew(&["mv /s3/data /template"]);
+    let first = s3.add_key(&["first", "--bucket", "data"]);
+    s3.request("GET", "/data/k").key(&first).ok();
+    assert_closed(&s3, &original);
+    copy_anew(&["rm -r --now /s3/data"]);
+    assert_closed(&s3, &first);
+}
+
+#[test]
+fn buckets_that_are_created_in_the_same_millisecond_do_not_share_their_keys() {
+    let (cluster, s3) = start(&[]);
+    s3.create_bucket("twin");
+    put(&s3, "/twin/k", "bytes");
+    backdate(&cluster, "/s3/data");
+    backdate(&cluster, "/s3/twin");
+    let member = s3.add_key(&["member", "--bucket", "data"]);
+    gabion(&cluster, &["rm -r --now /s3/data", "mv /s3/twin /s3/data"]);
+    s3.request("DELETE", "/data?policy").ok();
+    assert_closed(&s3, &member);
 }
 
 #[test]

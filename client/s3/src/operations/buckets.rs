@@ -9,7 +9,7 @@ use gabion_client::versions::Governance;
 use gabion_client::{
     AttributeChange, AttributeFilter, DirOptions, Error, ErrorCode, KeyQuery, Metadata, Precondition, objects,
 };
-use gabion_protocol::access::s3::{CREATED, POLICY};
+use gabion_protocol::access::s3::{BUCKET_ID, CREATED, POLICY};
 use gabion_protocol::keys::{Delegate, split_delegate, split_guest};
 use gabion_protocol::messages::master::Computed;
 use gabion_protocol::permissions::{NewEntry, NewMode};
@@ -80,6 +80,9 @@ pub(crate) async fn create_directory(
 ) -> S3Result {
     let has_settings = !settings.is_empty() || !versioning.is_empty();
     let mut changes = Stored::creation(bucket, &settings, creator);
+    // Several buckets can have the same time of creation.
+    let identity = store::random_hex::<8>().map_err(from_cluster)?;
+    changes.push(attributes::set(BUCKET_ID, identity));
     if owner.is_some() {
         changes.push(AttributeChange::Owner { owner, group: None });
     }

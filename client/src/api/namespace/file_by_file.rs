@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, FutureExt as _, try_join_all};
+use gabion_protocol::access::s3::{BUCKET_ID, CREATED};
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::messages::master::{Computed, EditAction, VersionInfo};
 use gabion_protocol::process::wall_ms;
@@ -172,7 +173,7 @@ impl Client {
     async fn copy_entry(
         &self,
         (source, entry): (&FsPath, &Entry),
-        attributes: Attributes,
+        mut attributes: Attributes,
         to: &FsPath,
         (keep_time, copies): (bool, &FirstCopies),
     ) -> Result<Ino, Error> {
@@ -183,7 +184,14 @@ impl Client {
             ),
             EntryKind::Link { target } => drop(self.link(target, to, LinkOptions::default()).await?),
             EntryKind::Directory => {
-                self.create_dir_with(to, DirOptions::default().mode(entry.mode)).await?;
+                let created = self.create_dir_with(to, DirOptions::default().mode(entry.mode)).await?;
+                // The copy of a bucket must not open to that bucket's keys.
+                let extended = &mut attributes.extended;
+                if extended.iter().any(|(name, _)| name == BUCKET_ID || name == CREATED) {
+                    extended.retain(|(name, _)| name != BUCKET_ID);
+                    let identity = format!("{}-{}", created.ino.0, wall_ms());
+                    extended.push((BUCKET_ID.to_owned(), identity.into()));
+                }
                 let copy = |entry: Entry| async move {
                     let (source, to) = (source.join(&entry.name)?, to.join(&entry.name)?);
                     self.copy_name(&source, entry, &to, (keep_time, copies)).await

@@ -211,25 +211,30 @@ pub(crate) fn withhold_restored(tx: &mut Tx<'_>, top: &FsPath) -> Result<(), Row
 }
 
 /// Suspends and resumes the grants whose paths the command has changed. This reads no row unless a directory's inode has changed.
-pub(crate) fn follow_changes(tx: &mut Tx<'_>) -> Result<(), RowsError> {
+///
+/// Returns the directories that have lost their names, each with that name.
+pub(crate) fn follow_changes(tx: &mut Tx<'_>) -> Result<Vec<(DentryKey, Ino)>, RowsError> {
     let values = |kind: Kind| changes_of_kind(tx.changes(), kind as u8).map(|(_, value)| value.as_deref());
     // Only a directory has a total.
     let has_changed_directory = values(Kind::Inode).flatten().any(Inode::is_encoded_directory)
         || values(Kind::Total).any(|value| value.is_none());
     if !tx.is_upgraded() || !has_changed_directory {
-        return Ok(());
+        return Ok(Vec::new());
     }
     let directory = |dentry: Option<Dentry>| dentry.filter(|dentry| dentry.directory).map(|dentry| dentry.ino);
-    let mut paths = Vec::new();
+    let (mut paths, mut departed) = (Vec::new(), Vec::new());
     for row in changes_of_kind(tx.changes(), Kind::Dentry as u8).filter_map(|(row, _)| DentryKey::decode(row)) {
+        let former = directory(key::get(tx.base(), &row)?);
         // If the parent has lost its path, a change further up has covered this one.
-        if directory(tx.get(&row)?) != directory(key::get(tx.base(), &row)?)
+        if directory(tx.get(&row)?) != former
             && let Some(above) = lookup::parsed_path_of(tx.rows(), row.parent)?
         {
             paths.extend(above.join(&row.name).ok());
+            departed.extend(former.map(|ino| (row, ino)));
         }
     }
-    paths.iter().try_for_each(|path| review(tx, path))
+    paths.iter().try_for_each(|path| review(tx, path))?;
+    Ok(departed)
 }
 
 /// Compares the grants at and below `top` with the directories that have their paths.

@@ -6,11 +6,13 @@
 
 use gabion_protocol::access::s3::{BUCKET_ID, CREATED, POLICY};
 use gabion_protocol::ids::Ino;
-use gabion_protocol::limits::DEPTH_MAX;
+use gabion_protocol::limits::{ATTRIBUTES_BYTES_MAX, DEPTH_MAX};
 use gabion_protocol::messages::master::S3BucketState;
 
 use crate::migrate::s3_buckets::last_stamp;
-use crate::store::key::{self, Attributes, DentryKey, InodeKey, Key as _, Parent, S3Bucket, S3BucketKey};
+use crate::store::key::{
+    self, Attributes, AttributesKey, DentryKey, InodeKey, Key as _, Parent, S3Bucket, S3BucketKey,
+};
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::Tx;
 
@@ -49,11 +51,34 @@ pub(crate) fn is_current(rows: &dyn Rows, bucket: &S3Bucket, directory: Ino) -> 
     Ok(bucket.directory == Some(directory) && arrival(rows, directory)? <= bucket.revision)
 }
 
-/// Returns the values that identify a bucket with these `attributes`. A restore and a mirror keep them, but a new bucket has others.
-pub(crate) fn identities(attributes: &Attributes) -> impl Iterator<Item = &Vec<u8>> {
-    [BUCKET_ID, CREATED]
-        .into_iter()
-        .filter_map(|name| attributes.extended.get(name))
+/// Returns the value that identifies a bucket with these `attributes`. A restore and a mirror keep it, but any other bucket has another.
+pub(crate) fn identity(attributes: &Attributes) -> Option<&Vec<u8>> {
+    let extended = &attributes.extended;
+    extended.get(BUCKET_ID).or_else(|| extended.get(CREATED))
+}
+
+/// Returns an identity for `directory` that no other bucket has.
+pub(crate) fn new_identity(tx: &Tx<'_>, directory: Ino) -> Vec<u8> {
+    format!("{}-{}", directory.0, tx.moment().0).into()
+}
+
+/// Returns what a key is bound to if its `directory` has lost its name without ever having had an identity.
+pub(crate) fn plain_identity(directory: Ino) -> Vec<u8> {
+    directory.0.to_string().into()
+}
+
+/// Keeps the new directory `copy` from passing for the bucket whose attributes it has got.
+pub(crate) fn distinguish_copy(tx: &mut Tx<'_>, copy: Ino) -> Result<(), RowsError> {
+    let mut attributes = tx.get(&AttributesKey(copy))?.unwrap_or_default();
+    if tx.is_upgraded() && identity(&attributes).is_some() {
+        attributes.extended.insert(BUCKET_ID.to_owned(), new_identity(tx, copy));
+        if attributes.bytes() > ATTRIBUTES_BYTES_MAX {
+            attributes.extended.remove(BUCKET_ID);
+            attributes.extended.remove(CREATED);
+        }
+        tx.put(&AttributesKey(copy), &attributes);
+    }
+    Ok(())
 }
 
 /// Returns the state of the live `directory`, which is at `place` and has these `attributes`.
@@ -80,8 +105,10 @@ pub(crate) fn state(
             }
         }
     };
-    let is_closed = |bound: &Vec<u8>| identities(attributes).all(|identity| identity != bound);
-    let closed = bucket.bound_keys.into_iter().filter(|(_, bound)| is_closed(bound));
+    let closed = bucket.bound_keys.into_iter().filter(|(key, bound)| {
+        // The other site numbers its own inodes.
+        identity(attributes) != Some(bound) && (key.is_guest || *bound != plain_identity(directory))
+    });
     Ok(S3BucketState {
         settings,
         is_current,

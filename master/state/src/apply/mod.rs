@@ -26,7 +26,8 @@ use crate::features::wiring::load_context;
 use crate::features::write_back::footprint::Observed;
 use crate::features::write_back::{conflicts, delegations};
 use crate::features::{
-    erasure, key_changes, locks, mirror_guard, mirrors, policies, public_links, recovery, s3_keys, salvage, schedules,
+    erasure, key_changes, locks, mirror_guard, mirrors, policies, public_links, recovery, s3_buckets, s3_keys, salvage,
+    schedules,
 };
 use crate::files::{
     changes, chunk_pools, compaction, file_copies, holes, ranges, resumable, tree_copies, upload_end, uploads,
@@ -257,7 +258,9 @@ fn describe<'a>(
 fn finish(result: Result<Outcome, ApplyError>, mut tx: Tx<'_>) -> Result<(Reply, rows::Changes), RowsError> {
     match result {
         Ok(outcome) => {
-            access::granted_directories::follow_changes(&mut tx)?;
+            for (place, directory) in access::granted_directories::follow_changes(&mut tx)? {
+                s3_buckets::bind_to_departed(&mut tx, &place, directory)?;
+            }
             public_links::follow_rights(&mut tx)?;
             history::preserve::preserve(&mut tx)?;
             if cfg!(debug_assertions) {

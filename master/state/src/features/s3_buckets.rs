@@ -12,7 +12,7 @@ use super::mirror_guard;
 use crate::access::s3_keys::OwnKeys;
 use crate::access::{protection, s3_buckets};
 use crate::store::hooks::AttributeEdit;
-use crate::store::key::{Attributes, AttributesKey, DentryKey, InodeKey, S3Bucket};
+use crate::store::key::{self, Attributes, AttributesKey, DentryKey, InodeKey, S3Bucket, S3RootKey};
 use crate::store::reply::Refusal;
 use crate::store::rows::RowsError;
 use crate::store::tx::{ApplyError, Tx, at_most};
@@ -70,13 +70,28 @@ pub(super) fn bind_new_keys(tx: &mut Tx<'_>, root: Ino, name: &str) -> Result<()
     Ok(())
 }
 
-/// Binds the keys for `name` that have no bucket to `directory`, and forgets the keys that were removed.
-fn bind(
-    tx: &Tx<'_>,
-    (root, name): (Ino, &str),
-    (directory, attributes): (Ino, &mut Attributes),
-    bucket: &mut S3Bucket,
-) -> Result<(), RowsError> {
+/// Binds the keys that still await a bucket to the `directory` that the command has taken from its `place`. No gateway has used that
+/// directory, so they would otherwise pass to the next one.
+pub(crate) fn bind_to_departed(tx: &mut Tx<'_>, place: &DentryKey, directory: Ino) -> Result<(), RowsError> {
+    if tx.get(&S3RootKey(place.parent))?.is_none() {
+        return Ok(());
+    }
+    let row = s3_buckets::row(place.parent, &place.name);
+    let mut bucket = tx.get(&row)?.unwrap_or_default();
+    let keys = unbound_keys(tx, (row.root, &row.name), &mut bucket)?;
+    if !keys.is_empty() {
+        let attributes = key::get(tx.base(), &AttributesKey(directory))?.unwrap_or_default();
+        let identity = s3_buckets::identity(&attributes).cloned();
+        let identity = identity.unwrap_or_else(|| s3_buckets::plain_identity(directory));
+        let bound = keys.into_iter().map(|key| (key, identity.clone()));
+        bucket.bound_keys.extend(bound);
+        tx.put(&row, &bucket);
+    }
+    Ok(())
+}
+
+/// Returns the keys for `name` that have no bucket, and forgets the keys that were removed.
+fn unbound_keys(tx: &Tx<'_>, (root, name): (Ino, &str), bucket: &mut S3Bucket) -> Result<BTreeSet<S3KeyId>, RowsError> {
     let mut keys = BTreeSet::new();
     for (key, stored) in OwnKeys::at_any_path(tx.rows(), root)?.list(tx.rows(), "", usize::MAX)? {
         if matches!(&stored.key.scope, S3Scope::Bucket(own) if own == name) {
@@ -90,17 +105,29 @@ fn bind(
     let bound = &mut bucket.bound_keys;
     bound.retain(|key, _| key.is_guest || keys.contains(key));
     keys.retain(|key| !bound.contains_key(key));
+    Ok(keys)
+}
+
+/// Binds the keys for the name at `place` that have no bucket to `directory`.
+fn bind(
+    tx: &Tx<'_>,
+    place: (Ino, &str),
+    (directory, attributes): (Ino, &mut Attributes),
+    bucket: &mut S3Bucket,
+) -> Result<(), RowsError> {
+    let keys = unbound_keys(tx, place, bucket)?;
     if !keys.is_empty()
         && !attributes.extended.contains_key(BUCKET_ID)
         && !mirror_guard::is_read_only(tx.rows(), directory)?
     {
         // The snapshots up to now know the bucket by the time of its creation.
         let created = attributes.extended.get(CREATED).cloned();
-        let identity = created.unwrap_or_else(|| format!("{}-{}", directory.0, tx.moment().0).into());
+        let identity = created.unwrap_or_else(|| s3_buckets::new_identity(tx, directory));
         attributes.extended.insert(BUCKET_ID.to_owned(), identity);
     }
-    if let Some(identity) = s3_buckets::identities(attributes).next() {
-        bound.extend(keys.into_iter().map(|key| (key, identity.clone())));
+    if let Some(identity) = s3_buckets::identity(attributes) {
+        let bound = keys.into_iter().map(|key| (key, identity.clone()));
+        bucket.bound_keys.extend(bound);
     }
     Ok(())
 }

@@ -19,7 +19,7 @@ use gabion_protocol::path::FsPath;
 
 use super::uploads::{self, NO_OPTIONS, Owner};
 use crate::access::paths::Need;
-use crate::access::{inodes, room};
+use crate::access::{inodes, room, s3_buckets};
 use crate::chunks;
 use crate::history::pins::{self, Origin};
 use crate::history::slot::Slot;
@@ -136,6 +136,7 @@ fn begin(
     let parent = Parent::nowhere(tx.moment());
     row.root = copy_inode(tx, &mut row, &original, parent, wall_ms)?;
     copy_attributes(tx, original.ino, row.root, pin.moment, true)?;
+    s3_buckets::distinguish_copy(tx, row.root)?;
     tx.put(&TreeCopyKey(copy), &row);
     let progress = progress(copy, UploadGeneration(1), &row, &total);
     Ok(Outcome::TreeCopied(progress))
@@ -287,6 +288,9 @@ fn go_on_with_directory(
         } else {
             let ino = copy_inode(tx, row, &original, parent, wall_ms)?;
             copy_attributes(tx, source, ino, row.pin.moment, left.attributes_have_past)?;
+            if dentry.directory {
+                s3_buckets::distinguish_copy(tx, ino)?;
+            }
             if let Some(link) = &link {
                 tx.put(link, &CopiedLink(ino));
             }

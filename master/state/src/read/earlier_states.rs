@@ -83,19 +83,20 @@ pub fn page(rows: &dyn Rows, path: &FsPath, part: &HistoryPart) -> Result<(FsPat
 
 /// Returns the inode of the bucket at `path`, and the directories that have gone to the trash from there with the same identity.
 fn bucket_inodes(rows: &dyn Rows, path: &FsPath) -> Result<BTreeSet<Ino>, RowsError> {
-    let identities = |ino: Ino| -> Result<BTreeSet<Vec<u8>>, RowsError> {
+    let identity = |ino: Ino| -> Result<Option<Vec<u8>>, RowsError> {
         let attributes = key::get(rows, &AttributesKey(ino))?.unwrap_or_default();
-        Ok(s3_buckets::identities(&attributes).cloned().collect())
+        Ok(s3_buckets::identity(&attributes).cloned())
     };
     let Some(present) = granted_directories::present(rows, path)? else {
         return Ok(BTreeSet::new());
     };
-    let (own, mut found) = (identities(present)?, BTreeSet::from([present]));
+    let (own, mut found) = (identity(present)?, BTreeSet::from([present]));
     for depth in 1..=path.names().count() {
         let prefix = TrashPathKey::prefix(entries::prefix(path, depth));
         for (_, top) in key::scan_prefix::<TrashPathKey>(rows, &prefix, EXAMINED_MAX)? {
             if let Some(ino) = lookup::descend(rows, top.ino, path.names().skip(depth), None)?
-                && !own.is_disjoint(&identities(ino)?)
+                && own.is_some()
+                && own == identity(ino)?
             {
                 found.insert(ino);
             }

@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_protocol::access::hidden::{HIDDEN_PREFIX, STAMP_PREFIX};
-use gabion_protocol::access::s3::{ACL, BUCKET_PREFIX, CREATED, FIRST_STAMP, NEWEST_GUEST, NEWEST_KEY, POLICY};
+use gabion_protocol::access::s3::{
+    ACL, BUCKET_ID, BUCKET_PREFIX, CREATED, FIRST_STAMP, NEWEST_GUEST, NEWEST_KEY, POLICY,
+};
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::mirrors::{Item, S3Place};
 use gabion_protocol::messages::master::{S3KeyId, S3Settings};
@@ -208,6 +210,19 @@ pub(super) fn install(
             extended.insert(format!("{STAMP_PREFIX}{name}"), revision.to_be_bytes().into());
         }
     })
+}
+
+/// Lets the keys of the bucket `original` work in its `copy` for a rehearsal.
+pub(super) fn share_identity(tx: &mut Tx<'_>, original: Ino, copy: Ino) -> Result<(), RowsError> {
+    let attributes = tx.get(&AttributesKey(original))?.unwrap_or_default();
+    match s3_buckets::identity(&attributes).filter(|_| tx.is_upgraded()) {
+        Some(identity) => edit(tx, copy, |extended| {
+            if let Some(own) = extended.get_mut(BUCKET_ID) {
+                own.clone_from(identity);
+            }
+        }),
+        None => Ok(()),
+    }
 }
 
 /// Gives the bucket `ino` the row that the other site has `sent`. That site's own keys are guests here, and the reverse.

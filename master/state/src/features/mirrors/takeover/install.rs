@@ -97,7 +97,14 @@ pub(super) fn run(
                     );
                     done.gaps.push(Gap::note("BUCKET_DIVERGED", text));
                 }
-                Item::Bucket { records, stamps, .. } => {
+                Item::Bucket {
+                    path: own,
+                    records,
+                    stamps,
+                } => {
+                    if !is_target && let Some((_, original)) = find(tx, &takeover.path, own)? {
+                        buckets::share_identity(tx, original, ino)?;
+                    }
                     buckets::install(tx, ino, records, stamps)?;
                     done.buckets += 1;
                     if takeover.s3 == Some(S3Place::Parent) && path.name() != Some(&place.name) {
