@@ -421,6 +421,63 @@ fn a_restore_needs_room_for_the_directories_of_the_versions_that_it_leaves() {
 }
 
 #[test]
+fn a_restore_is_refused_exactly_if_a_quota_would_stop_it() {
+    needs!();
+    let cluster = Cluster::plan().masters(1).start();
+    let mount = Mount::start(&cluster, &[]);
+    let (trash, snapshot) = ("trash restore -r $q", "snapshot restore $q@s --delete");
+    let cases = [
+        // The other name of a link is outside the quota, or inside it.
+        ("ln ../out l; rm l x", trash, 11),
+        ("rm x; ln ../out l", snapshot, 4),
+        ("ln x y; rm y x", trash, 4),
+        // The links in a removed tree free their bytes once.
+        ("rm x; mkdir n; echo a > n/1; ln n/1 n/2", snapshot, 4),
+        // The quota is exceeded already.
+        ("rm x; echo newer > n", snapshot, 4),
+        // No version keeps the replaced file.
+        ("gabion versions enable $q; gabion versions suspend $q; echo n > x", snapshot, 4),
+    ];
+    for (top, (change, restore, needed)) in cases.into_iter().enumerate() {
+        mount.run(&format!(
+            "q=/{top}/q; mkdir -p $M$q; cd $M$q; echo linked > ../out; echo old > x; gabion snapshot create $q@s; {change}"
+        ));
+        let limit = |limit: u64| {
+            let (path, limit) = (format!("/{top}/q"), limit.to_string());
+            let arguments = ["quota", "set", path.as_str(), "--bytes", limit.as_str()];
+            cluster.operator().args(arguments).run().ok();
+        };
+            limit(needed - 1);
+            mount.run(&format!(
+                r#"q=/{top}/q; was=$(gabion ls -1 $q); fails quota gabion {restore}; [ "$(gabion ls -1 $q)" = "$was" ]"#
+            ));
+        limit(needed);
+        mount.run(&format!("q=/{top}/q; gabion {restore}; [ $(gabion cat $q/x) = old ]"));
+    }
+}
+
+#[test]
+fn a_quota_that_returns_from_the_trash_refuses_a_restore_before_it_begins() {
+    needs!();
+    let cluster = Cluster::plan().masters(1).start();
+    let mount = Mount::start(&cluster, &[]);
+    mount.run("mkdir -p top/q; echo one > top/q/a; echo two > top/q/b");
+    cluster.operator().args(["quota", "set", "/top/q", "--bytes", "7"]).run().ok();
+    mount.run(r#"rm -r top/q; fails quota gabion trash restore -r /top; [ -z "$(gabion ls -1 /top)" ]"#);
+}
+
+#[test]
+fn the_trash_gives_old_times_only_to_the_directories_that_it_brings_back() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mount = Mount::start(&cluster, &["--cache", "0s"]);
+    mount.run(
+        "mkdir -p d/sub; echo text > d/sub/f; touch -d @1000 d/sub d; rm -r d/*; gabion trash restore -r /d
+        [ $(stat -c %Y d/sub) = 1000 ]; [ $(stat -c %Y d) -gt 1000 ]",
+    );
+}
+
+#[test]
 fn old_content_does_not_reach_a_link_whose_directory_has_opened() {
     needs!();
     let cluster = Cluster::plan().masters(1).start();

@@ -5,6 +5,7 @@ use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::messages::master::{EditAction, Op};
 
 use super::comparison::{AT_ONCE, Origin, UNFINISHED, is_old, is_unfinished, known, links, special};
+use super::order::turn;
 use super::steps::Link;
 use super::{Act, Report, Restore, Step};
 use crate::base::error::Context as _;
@@ -17,38 +18,6 @@ use crate::{
     AttributeChange, AttributeUpdate, Attributes, ChangeOptions, Error, ErrorCode, FsPath, Ino, Metadata, Precondition,
     QuotaChange, QuotaLimits, Requirement,
 };
-
-/// Returns the turn of a step. Steps of the same turn are independent of each other. Those that free space in a quota come first.
-fn turn((index, step): &(usize, Step)) -> (u8, isize) {
-    let depth = step.path.names().count().cast_signed();
-    let length = |found: &Option<Box<Metadata>>| found.as_ref().map(|found| found.entry.length);
-    // A new name changes the revision of its file, so it waits for the steps that may replace that file.
-    let waits = match (&step.link, &step.origin) {
-        (Some(Link::Restored(_)), _) => 3,
-        (Some(Link::Live(_)), _) => 2,
-        (None, Origin::Trash(_, Some(original))) => {
-            1 + isize::from(
-                step.present
-                    .as_ref()
-                    .is_none_or(|present| present.entry.ino != original.ino),
-            )
-        }
-        (None, _) => 0,
-    };
-    match step.act {
-        Act::Move if step.is_late => (7, index.cast_signed()),
-        Act::Move => (0, index.cast_signed()),
-        Act::Remove if step.is_late => (3, 2 * depth - 1),
-        Act::Remove => (1, 0),
-        Act::Copy if waits == 0 && !step.is_late && length(&step.wanted) <= length(&step.present) => (2, 0),
-        Act::Make => (3, 2 * depth),
-        Act::Copy | Act::Change => (4, waits),
-        Act::Finish => match step.origin {
-            Origin::Version(_, newer) => (5, newer.cast_signed()),
-            _ => (6, -depth),
-        },
-    }
-}
 
 /// Returns the conditions under which `present` is still as the plan has seen it.
 fn unchanged(present: Option<&Metadata>) -> ChangeOptions {
@@ -97,7 +66,7 @@ impl Restore {
         let mut report = Report::default();
         report.outcome.failures = std::mem::take(&mut self.conflicts);
         let mut steps = Vec::from_iter(std::mem::take(&mut self.steps).into_iter().enumerate());
-        steps.sort_by_cached_key(turn);
+        steps.sort_by_cached_key(|(index, step)| turn(*index, step));
         let length = |step: &Step| step.entry().filter(|_| step.act == Act::Copy).map(|entry| entry.length);
         let (files, bytes) = steps
             .iter()
@@ -105,7 +74,7 @@ impl Restore {
             .fold((0, 0), |sum, bytes| (sum.0 + 1, sum.1 + bytes));
         let phase = control.phase(files, bytes);
         let meter = phase.file(self.target.as_str(), bytes);
-        for steps in steps.chunk_by(|one, other| turn(one) == turn(other)) {
+        for steps in steps.chunk_by(|one, other| turn(one.0, &one.1) == turn(other.0, &other.1)) {
             let (mut installed, mut running) = (Vec::new(), stream::FuturesUnordered::new());
             let mut waiting = steps.iter();
             loop {

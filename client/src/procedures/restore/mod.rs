@@ -28,6 +28,8 @@ mod narrowing;
 mod other_grants;
 mod request;
 mod rewritten;
+mod room;
+mod order;
 mod steps;
 mod unfinished;
 mod unversioned;
