@@ -84,7 +84,8 @@ impl At {
             .await
     }
 
-    /// Permanently deletes the version `id` at `path`, and returns it. If it was the newest, the next one becomes current.
+    /// Permanently deletes the version `id` at `path`, and returns it. If it was the newest, the next one becomes current. A
+    /// symlink or special file does so only after another of those.
     ///
     /// # Errors
     /// [`ErrorCode::Retained`] if it is locked, and [`ErrorCode::Conflict`] if another entry blocks the path of the next version.

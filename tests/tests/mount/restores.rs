@@ -436,7 +436,11 @@ fn a_restore_is_refused_exactly_if_a_quota_would_stop_it() {
         // The quota is exceeded already.
         ("rm x; echo newer > n", snapshot, 4),
         // No version keeps the replaced file.
-        ("gabion versions enable $q; gabion versions suspend $q; echo n > x", snapshot, 4),
+        (
+            "gabion versions enable $q; gabion versions suspend $q; echo n > x",
+            snapshot,
+            4,
+        ),
     ];
     for (top, (change, restore, needed)) in cases.into_iter().enumerate() {
         mount.run(&format!(
@@ -447,10 +451,10 @@ fn a_restore_is_refused_exactly_if_a_quota_would_stop_it() {
             let arguments = ["quota", "set", path.as_str(), "--bytes", limit.as_str()];
             cluster.operator().args(arguments).run().ok();
         };
-            limit(needed - 1);
-            mount.run(&format!(
-                r#"q=/{top}/q; was=$(gabion ls -1 $q); fails quota gabion {restore}; [ "$(gabion ls -1 $q)" = "$was" ]"#
-            ));
+        limit(needed - 1);
+        mount.run(&format!(
+            r#"q=/{top}/q; was=$(gabion ls -1 $q); fails quota gabion {restore}; [ "$(gabion ls -1 $q)" = "$was" ]"#
+        ));
         limit(needed);
         mount.run(&format!("q=/{top}/q; gabion {restore}; [ $(gabion cat $q/x) = old ]"));
     }
@@ -462,7 +466,11 @@ fn a_quota_that_returns_from_the_trash_refuses_a_restore_before_it_begins() {
     let cluster = Cluster::plan().masters(1).start();
     let mount = Mount::start(&cluster, &[]);
     mount.run("mkdir -p top/q; echo one > top/q/a; echo two > top/q/b");
-    cluster.operator().args(["quota", "set", "/top/q", "--bytes", "7"]).run().ok();
+    cluster
+        .operator()
+        .args(["quota", "set", "/top/q", "--bytes", "7"])
+        .run()
+        .ok();
     mount.run(r#"rm -r top/q; fails quota gabion trash restore -r /top; [ -z "$(gabion ls -1 /top)" ]"#);
 }
 

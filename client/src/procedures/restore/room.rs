@@ -343,7 +343,10 @@ impl<'a> Effects<'a> {
 
 /// Returns the quotas that `effects` may concern, after checking that their directories can be written.
 async fn quotas(of: &Comparison<'_>, steps: &[Step], effects: &[Effect]) -> Result<Vec<Quota>, Error> {
-    let (root, parents) = (&FsPath::root(), BTreeSet::from_iter(effects.iter().map(|effect| effect.parent)));
+    let (root, parents) = (
+        &FsPath::root(),
+        BTreeSet::from_iter(effects.iter().map(|effect| effect.parent)),
+    );
     let reports = parents.iter().map(|directory| async move {
         // A key that may write only below this directory has passed the check of its rights already.
         match of.client.check_right(*directory, root, Right::Write).await {
@@ -365,11 +368,19 @@ async fn quotas(of: &Comparison<'_>, steps: &[Step], effects: &[Effect]) -> Resu
     let mut quotas = Vec::new();
     for (path, (usage, covered)) in existing {
         let directories = Some(covered);
-        quotas.extend((usage.limits.bytes.or(usage.limits.entries)).map(|_| Quota { path, usage, directories }));
+        quotas.extend((usage.limits.bytes.or(usage.limits.entries)).map(|_| Quota {
+            path,
+            usage,
+            directories,
+        }));
     }
     // A directory leaves the trash with its quota, which then limits the entries that follow it.
     for step in steps.iter().filter(|step| step.brings_tree()) {
-        quotas.extend(step.wanted.as_deref().and_then(|found| Quota::returning(&step.path, found)));
+        quotas.extend(
+            step.wanted
+                .as_deref()
+                .and_then(|found| Quota::returning(&step.path, found)),
+        );
     }
     for (path, pair) in of.pairs.iter().filter(|(_, pair)| pair.is_arriving) {
         quotas.extend(pair.kept().and_then(|found| Quota::returning(path, found)));
@@ -388,12 +399,18 @@ impl Quota {
             reserved_entries: 0,
         };
         let (path, directories) = (path.clone(), None);
-        Some(Self { path, usage, directories })
+        Some(Self {
+            path,
+            usage,
+            directories,
+        })
     }
 
     fn covers(&self, effect: &Effect) -> bool {
         match &self.directories {
-            Some(covered) => covered.contains(&effect.parent) && effect.other_end.is_none_or(|end| !covered.contains(&end)),
+            Some(covered) => {
+                covered.contains(&effect.parent) && effect.other_end.is_none_or(|end| !covered.contains(&end))
+            }
             None => self.path != effect.path && self.path.holds(&effect.path),
         }
     }
@@ -438,7 +455,11 @@ impl Quota {
                         Some(file) => {
                             let count = names.entry(file).or_default();
                             let before = *count;
-                            *count = if effect.is_gain { before + 1 } else { before.saturating_sub(1) };
+                            *count = if effect.is_gain {
+                                before + 1
+                            } else {
+                                before.saturating_sub(1)
+                            };
                             before == 0 || *count == 0
                         }
                     };
@@ -457,10 +478,22 @@ impl Quota {
         }
         let usage = &self.usage;
         for (peak, limit, taken, unit) in [
-            (peak[0], usage.limits.bytes, [usage.bytes, usage.reserved_bytes], "bytes"),
-            (peak[1], usage.limits.entries, [usage.entries, usage.reserved_entries], "entries"),
+            (
+                peak[0],
+                usage.limits.bytes,
+                [usage.bytes, usage.reserved_bytes],
+                "bytes",
+            ),
+            (
+                peak[1],
+                usage.limits.entries,
+                [usage.entries, usage.reserved_entries],
+                "entries",
+            ),
         ] {
-            let (Some(peak), Some(limit)) = (peak, limit) else { continue };
+            let (Some(peak), Some(limit)) = (peak, limit) else {
+                continue;
+            };
             let needed = peak + i128::from(taken[0]) + i128::from(taken[1]);
             if needed > i128::from(limit) {
                 let message = format!(

@@ -106,8 +106,14 @@ fn delete(tx: &mut Tx<'_>, slot: &Slot, found: &Found, bypass_governance: bool) 
     retention::check_unlocked(tx, slot, &found.version, bypass_governance)?;
     archive::delete(tx, slot, found)?;
     match slot::find(tx.rows(), &slot.path, None)? {
-        Some(newest) if newest.version.is_old && !newest.version.is_marker => archive::make_current(tx, slot, &newest),
-        Some(_) | None => Ok(()),
+        Some(newest) if !newest.version.is_old || newest.version.is_marker => Ok(()),
+        // A client that deletes a file's versions may not see this one, and could not remove it again.
+        Some(newest) if newest.is_hidden && !found.is_hidden => {
+            tx.command.purpose = Purpose::Removal;
+            succession::keep_hidden_old(tx, slot)
+        }
+        Some(newest) => archive::make_current(tx, slot, &newest),
+        None => Ok(()),
     }
 }
 

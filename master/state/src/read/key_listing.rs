@@ -26,9 +26,10 @@ use crate::store::rows::{Rows, RowsError};
 /// Most names that are read from a directory at a time.
 const SCAN_NAMES_MAX: usize = 256;
 
-/// Most directories that are searched for a marker in a tree without files. A larger tree is a common prefix unseen: one
-/// too many shows as an empty folder, while one too few would hide keys.
+/// Most names that are searched for a key in a tree without files, and in one with files. A larger tree is a common prefix unseen:
+/// one too many shows as an empty folder, while one too few would hide keys.
 const MARKER_SEARCH_MAX: usize = 256;
+const FILE_SEARCH_MAX: usize = 10_000;
 
 /// What one query may use. It takes its first step whatever that costs, so that every listing ends.
 #[derive(Debug, Clone, Copy)]
@@ -392,25 +393,37 @@ impl Walk<'_> {
         Ok(attributes.is_some_and(|attributes| attributes.extended.contains_key(marker)))
     }
 
-    /// Returns whether `directory` is a common prefix. Totals count symlinks and special files as files, so one that
-    /// holds nothing else is a common prefix too.
+    /// Returns whether `directory` is a common prefix. Totals count symlinks and special files too, so it takes a search.
     fn may_hold_keys(&mut self, directory: Ino) -> Result<bool, RowsError> {
-        let Tree { rows, at, .. } = self.tree;
-        let total = history::require(rows, &TotalKey(directory), at)?;
-        if total.files > 0 || self.query.marker_attribute.is_none() {
-            return Ok(total.files > 0);
-        }
+        let (Tree { rows, at, .. }, has_markers) = (self.tree, self.query.marker_attribute.is_some());
+        let has_files = |directory| history::require(rows, &TotalKey(directory), at).map(|total| total.files > 0);
+        // The first file usually ends the search, so a tree with files is read name by name.
+        let (most, step) = match has_files(directory)? {
+            true if self.query.attributes.wants(Computed::Symlinks) => return Ok(true),
+            true => (FILE_SEARCH_MAX, 1),
+            false if has_markers => (MARKER_SEARCH_MAX, MARKER_SEARCH_MAX),
+            false => return Ok(false),
+        };
         // The search has a budget of its own, so that its answer does not depend on where the page began.
-        let mut names = MARKER_SEARCH_MAX;
-        let mut unseen = vec![directory];
-        let mut may_hold = false;
-        while !may_hold && let Some(directory) = unseen.pop() {
+        let (mut names, mut may_hold, mut unseen) = (most, false, vec![(directory, None::<Vec<u8>>)]);
+        while !may_hold && let Some((directory, resumed)) = unseen.pop() {
+            may_hold = resumed.is_none() && self.is_marked(directory)?;
             let all = DentryKey::prefix(directory);
-            let below = history::scan_some::<DentryKey>(rows, &all, &key::prefix_end(&all), names, at, &mut names)?;
-            unseen.extend(below.found.iter().map(|(_, dentry)| dentry.ino));
-            may_hold = names == 0 || self.is_marked(directory)?;
+            let (to, from) = (key::prefix_end(&all), resumed.unwrap_or(all));
+            let page = history::scan_some::<DentryKey>(rows, &from, &to, step.min(names), at, &mut names)?;
+            if let Some(last) = page.last {
+                unseen.push((directory, Some(key::after(&key::decode::<DentryKey>(&last)?))));
+            }
+            for (row, dentry) in page.found {
+                if !dentry.directory {
+                    may_hold |= !Place::read(rows, dentry.ino, at)?.inode.is_symlink_or_special();
+                } else if !self.tree.hides(directory, &row.name)? && (has_markers || has_files(dentry.ino)?) {
+                    unseen.push((dentry.ino, None));
+                }
+            }
+            may_hold |= names == 0;
         }
-        self.budget.names = self.budget.names.saturating_sub(MARKER_SEARCH_MAX - names);
+        self.budget.names = self.budget.names.saturating_sub(most - names);
         Ok(may_hold)
     }
 }

@@ -80,6 +80,13 @@ pub(crate) fn add_marker(tx: &mut Tx<'_>, slot: &Slot) -> Result<(), ApplyError>
     Ok(())
 }
 
+/// Adds the delete marker of a symlink or special file. It is never the null version, which belongs to S3.
+pub(crate) fn keep_hidden_old(tx: &mut Tx<'_>, slot: &Slot) -> Result<(), ApplyError> {
+    let mut slot = slot.clone();
+    slot.settings.is_suspended = false;
+    record_removal(tx, &slot, true).map(drop)
+}
+
 /// Adds a delete marker. That of a symlink or special file is a symlink, so that S3 does not list it.
 pub(super) fn record_removal(tx: &mut Tx<'_>, slot: &Slot, is_hidden: bool) -> Result<(Ino, Version), ApplyError> {
     let version = Version {

@@ -283,6 +283,54 @@ fn a_special_file_has_a_history_under_each_name_that_s3_does_not_see() {
 }
 
 #[test]
+fn deleting_the_versions_of_a_file_brings_back_no_symlink() {
+    for is_suspended in [false, true] {
+        let mut world = World::upgraded();
+        world.symlink("/v/a", "old");
+        world.put("/v/a", b"1").unwrap();
+        world
+            .act("/v/a", EditAction::Version(VersionAction::AddMarker))
+            .unwrap();
+        if is_suspended {
+            world.change("/v", VersionChange::Suspend).unwrap();
+        }
+        for (at, id) in world.ids() {
+            world.delete(&at, id, false).unwrap();
+            world.machine.check();
+        }
+        assert!(world.ids().is_empty());
+        let version = |text: Option<&str>| ("a".to_owned(), text.map(str::to_owned), true);
+        let found = world.described(AttributeFilter::None.and_symlinks(), 9);
+        assert_eq!(found, [version(None), version(Some("old"))]);
+    }
+}
+
+#[test]
+fn symlinks_and_their_versions_make_no_common_prefix() {
+    let mut world = World::upgraded();
+    for at in ["/v/gone/below/link", "/v/live/link", "/v/mixed/a/link"] {
+        world.symlink(at, "target");
+    }
+    world.put("/v/mixed/z/file", b"1").unwrap();
+    for at in ["/v/gone/below/link", "/v/mixed/a/link", "/v/mixed/z/file"] {
+        world.act(at, EditAction::MoveToTrash).unwrap();
+    }
+    let prefixes = |attributes| {
+        let query = KeyQuery {
+            attributes,
+            is_recursive: false,
+            ..KeyQuery::default()
+        };
+        Vec::from_iter(world.list(query, UNLIMITED).into_iter().map(|listed| listed.key))
+    };
+    assert_eq!(prefixes(AttributeFilter::None), ["mixed/"]);
+    assert_eq!(
+        prefixes(AttributeFilter::None.and_symlinks()),
+        ["gone/", "live/", "mixed/"]
+    );
+}
+
+#[test]
 fn an_expiry_needs_the_manage_right_and_spares_locked_versions() {
     let mut world = World::upgraded();
     world.change("/v", VersionChange::ObjectLock(None)).unwrap();
