@@ -497,7 +497,7 @@ impl Quota {
             let needed = peak + i128::from(taken[0]) + i128::from(taken[1]);
             if needed > i128::from(limit) {
                 let message = format!(
-                    "cannot restore {}: {} would hold at least {needed} {unit}, but its quota is {limit}",
+                    "cannot restore {}: the quota of {} is {limit} {unit}, but it would have to be at least {needed}",
                     of.target, self.path
                 );
                 let help = match self.directories {
