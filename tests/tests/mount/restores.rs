@@ -293,6 +293,22 @@ fn the_trash_undoes_the_same_removals_in_a_versioned_tree() {
 }
 
 #[test]
+fn what_a_program_rewrites_in_place_belongs_to_its_operation() {
+    needs!("rsync");
+    let cluster = Cluster::plan().masters(1).start();
+    let mount = Mount::start(&cluster, &[]);
+    mount.run("gabion mkdir /source /plain /versioned; gabion versions enable /versioned; echo x > source/top");
+    for root in ["plain", "versioned"] {
+        mount.run(&format!(
+            r#"{FUNCTIONS}top=/{root}/tree; gabion mkdir $top
+            for file in top other; do echo original | gabion upload - $top/$file; done; was=$(state $top)
+            rsync -r --inplace --delete $M/source/ $M$top/; [ $(cat $M$top/top) = x ]; [ ! -e $M$top/other ]
+            gabion trash restore -r --force $top; [ "$(state $top)" = "$was" ]"#
+        ));
+    }
+}
+
+#[test]
 fn a_removed_tree_of_versions_comes_back_with_the_times_of_its_directories() {
     needs!();
     let cluster = Cluster::plan().masters(1).start();

@@ -75,7 +75,7 @@ pub(crate) struct EditOptions {
     pub(crate) writer: Option<u32>,
     /// For an append that has passed through the kernel's pages: the offset at which the kernel has put it.
     pub(crate) cached_at: Option<u64>,
-    /// The program that truncates the file to nothing. The trash records it.
+    /// The program that makes the edit, if that may leave content in the trash or as a version.
     pub(crate) actor: Option<Actor>,
 }
 
@@ -97,7 +97,7 @@ pub(super) struct Batch {
     pub(super) ends_draft: bool,
     /// Whether the mount has appended to the file recently, and has not closed it since.
     pub(super) continues_draft: bool,
-    /// The program that has truncated the file to nothing, if one has.
+    /// The program that has truncated the file, or else the first one that has changed its stored content.
     pub(super) actor: Option<Actor>,
     /// The user who has made the first edit. The version that the batch may leave names them.
     pub(super) writer: Option<u32>,
@@ -244,7 +244,7 @@ impl Batch {
         {
             turn.clone().await?;
             // Each other user needs another command. A queued write leaves no version, so it names one only if it destroys data.
-            let by = by.filter(|_| self.actor.is_some() || write_back.overwrites(&write));
+            let by = by.filter(|_| cut == Some(0) || write_back.overwrites(&write));
             if let Some(file) = write_back.queue_write(&self.authors, &write, by).await? {
                 return Ok(Stored::Ranges(file));
             }

@@ -92,7 +92,13 @@ impl Filesystem {
         mut options: EditOptions,
         caller: Caller,
     ) -> Result<()> {
-        let users = [handle.user, *options.writer.get_or_insert(handle.user)];
+        let writer = *options.writer.get_or_insert(handle.user);
+        let (users, truncates) = ([handle.user, writer], matches!(edit, Edit::Truncate(_)));
+        // Finding the program reads `/proc`, which a new file is spared.
+        if truncates || handle.file.has_stored_content() {
+            let user = if truncates { caller.user } else { writer };
+            options.actor = Some(self.actor(Caller { user, ..caller }).await);
+        }
         let author = self.context.locks.admit_to_file(users, handle.file.node.ino()).await?;
         // The masters clear the bits with every append, so the kernel must not keep them.
         if options.drops_privileges || matches!(edit, Edit::Append(_)) {

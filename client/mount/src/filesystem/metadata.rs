@@ -161,11 +161,6 @@ impl Filesystem {
             });
             let options = EditOptions {
                 drops_privileges,
-                actor: if length == 0 {
-                    Some(self.actor(caller).await)
-                } else {
-                    None
-                },
                 ..EditOptions::default()
             };
             self.edit(handle, Edit::Truncate(length), options, caller).await?;

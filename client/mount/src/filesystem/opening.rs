@@ -92,7 +92,6 @@ impl Filesystem {
         let options = EditOptions {
             drops_privileges,
             is_durable: !may_be_queued,
-            actor: Some(self.actor(caller).await),
             ..EditOptions::default()
         };
         self.edit(handle, Edit::Truncate(0), options, caller).await?;

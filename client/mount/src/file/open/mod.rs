@@ -386,6 +386,11 @@ impl OpenFile {
         self.answer().metadata.generation
     }
 
+    /// Returns whether the file was last known to have content, apart from its buffered edits.
+    pub(crate) fn has_stored_content(&self) -> bool {
+        self.answer().metadata.entry.length > 0
+    }
+
     /// Returns the directory and the name that the file was last known to have.
     pub(crate) fn location(&self) -> (Option<Ino>, String) {
         let known = self.answer().metadata;

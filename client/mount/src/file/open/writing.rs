@@ -141,8 +141,10 @@ impl OpenFile {
                     let batch = state.batch.get_or_insert_with(Batch::new);
                     let ends_page = |offset| u64::is_multiple_of(offset + edit.data_bytes() as u64, PAGE_BYTES_MIN);
                     batch.may_end_in_mid_write = options.cached_at.is_some_and(ends_page);
+                    if batch.actor.is_none() || matches!(edit, Edit::Truncate(_)) {
+                        batch.actor = options.actor;
+                    }
                     batch.add(edit, author, now, memory);
-                    batch.actor = batch.actor.or(options.actor);
                     batch.writer = batch.writer.or(options.writer);
                     // Another client may have set the bits since this mount last saw the mode.
                     if options.drops_privileges {
