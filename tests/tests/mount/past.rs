@@ -98,3 +98,20 @@ fn each_command_of_a_history_brings_its_state_back() {
     "#;
     Mount::start(&cluster, &[]).run(script);
 }
+
+#[test]
+fn the_history_follows_a_file_that_has_left_a_renamed_directory() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mount = Mount::start(&cluster, &[]);
+    mount.run(
+        r#"for top in plain versioned; do
+            mkdir -p $M/$top/{first,last}; cd $M/$top; [ $top = plain ] || gabion versions enable /$top
+            echo one > first/f; echo two > first/new; mv first/new first/f; mv first second; mv second/f last/f
+            gabion history /$top/last/f | grep /$top/first/f
+            rm last/f; echo three > last/f
+            eval "$(gabion history /$top/last/f | grep /$top/first/f | grep -o 'gabion .*')"
+            [ $(gabion cat /$top/last/f) = one ]
+        done"#,
+    );
+}

@@ -105,6 +105,13 @@ fn bucket_inodes(rows: &dyn Rows, path: &FsPath) -> Result<BTreeSet<Ino>, RowsEr
     Ok(found)
 }
 
+/// Returns the paths that the place `former` had before renames of the directories above it.
+fn earlier_paths(rows: &dyn Rows, former: &FormerPlace) -> Result<Vec<FormerName>, RowsError> {
+    let mut paths = trail::paths_of(rows, former.directory, former.path.name().unwrap_or_default())?;
+    paths.retain(|earlier| earlier.until < former.until);
+    Ok(paths)
+}
+
 /// Each method that searches one part returns where the next page begins.
 struct Search<'a> {
     rows: &'a dyn Rows,
@@ -161,6 +168,11 @@ impl Search<'_> {
                 let (path, until) = (former.path.clone(), former.until);
                 self.add_former_name(FormerName { path, until });
             }
+            for former in place.inode.former_names().iter().rev() {
+                for earlier in earlier_paths(self.rows, former)? {
+                    self.add_former_name(earlier);
+                }
+            }
         } else {
             let above = self.trace.names.len().min(self.trace.inodes.len());
             sides.require_listing(&self.trace.inodes[..above]);
@@ -170,6 +182,7 @@ impl Search<'_> {
 
     /// Adds the paths that the renames of the live inode, and of the directories above it, have led away from.
     fn trace_renames(&mut self) -> Result<(), RowsError> {
+        let mut earlier = Vec::new();
         for (depth, ino) in self.trace.inodes.clone().into_iter().enumerate().rev() {
             let (inode, renamed) = (
                 key::require(self.rows, &InodeKey(ino))?,
@@ -184,15 +197,27 @@ impl Search<'_> {
                     .filter(|later| renamed.holds(&later.path))
                     .cloned(),
             );
-            for former in inode.former_names().iter().rev() {
-                for later in &later {
+            let moved_to = |top: FormerName| {
+                Vec::from_iter(later.iter().filter_map(|later| {
                     let mut below = later.path.names().skip(depth);
-                    if let Ok(path) = below.try_fold(former.path.clone(), |path, name| path.join(name)) {
-                        let until = former.until.min(later.until);
-                        self.add_former_name(FormerName { path, until });
-                    }
+                    let path = below.try_fold(top.path.clone(), |path, name| path.join(name)).ok()?;
+                    let until = top.until.min(later.until);
+                    Some(FormerName { path, until })
+                }))
+            };
+            for former in inode.former_names().iter().rev() {
+                let (path, until) = (former.path.clone(), former.until);
+                for name in moved_to(FormerName { path, until }) {
+                    self.add_former_name(name);
+                }
+                for top in earlier_paths(self.rows, former)? {
+                    earlier.extend(moved_to(top));
                 }
             }
+        }
+        // These come last, because a page has room for only a few names.
+        for name in earlier {
+            self.add_former_name(name);
         }
         Ok(())
     }
