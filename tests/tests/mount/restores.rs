@@ -279,6 +279,9 @@ fn the_trash_undoes_the_same_removals_in_a_versioned_tree() {
         gabion trash restore -r $top --at $at; [ -e $d/docs/a ]; [ ! -e $d/top.lock ]; [ ! -e $d/docs/b ]"#,
         r#"cp -p $d/docs/b $d/top.lock; mv $d/top.lock $d/top
         gabion trash restore -r --force $top --at $at; [ "$(state $top)" = "$was" ]"#,
+        // The restore says what it has left.
+        r#"rm $d/top; rm $d/docs/a; gabion trash restore -r $top 2>&1 | grep ' 1 more from other operations'
+        [ -e $d/docs/a ]; [ ! -e $d/top ]"#,
         // A newer file is in the way.
         r#"rm $d/top $d/docs/a; echo newer > $d/top; chown 54321:54322 $d/top; fails $top/top gabion trash restore -r $top
         [ "$(cat $d/top $d/docs/a | xargs)" = 'newer docs/a' ]; fails $top/top gabion trash restore -r $top

@@ -143,6 +143,19 @@ pub(super) fn directory_times(versions: &[Lost]) -> BTreeMap<FsPath, (u64, FileT
     BTreeMap::from_iter(times)
 }
 
+/// Adds the names of `removed` files that an interrupted restore has brought back, so that the others are linked to those.
+fn add_returned_links(removed: &mut Vec<Lost>, returned: Vec<Lost>) {
+    let file = |lost: &Lost| {
+        (
+            lost.old.file.map(|(file, _)| file),
+            lost.old.found.generation,
+            lost.operation,
+        )
+    };
+    let files = BTreeSet::from_iter(removed.iter().map(file));
+    removed.extend(returned.into_iter().filter(|lost| files.contains(&file(lost))));
+}
+
 impl Comparison<'_> {
     pub(super) async fn with_version(&mut self, path: &FsPath, id: Option<VersionId>) -> Result<(), Error> {
         self.aim(self.resolve(path).await?).await?;
@@ -431,6 +444,8 @@ impl Comparison<'_> {
             last = Some((lost.when.0, lost.operation));
         }
         let first_ms = removals.last().map_or(i64::MAX, |(entry, _)| entry.removed_ms);
+        let count = |removed: &[Lost]| removed.iter().filter(|lost| lost.operation.is_some()).count();
+        let total = count(&removed);
         removed.retain(|Lost { when, operation, .. }| match (which, &mut last) {
             (Removals::Since(at_ms), _) => when.0 >= at_ms,
             (Removals::All, _) => operation.is_some() && continued.is_none_or(|undoing| when.1 <= undoing.last),
@@ -441,18 +456,15 @@ impl Comparison<'_> {
             }
             _ => false,
         });
+        let left = total - count(&removed);
+        if left > 0 && which == Removals::Last {
+            self.control.note(&format!(
+                "versions keep {left} more from other operations; choose those with --at TIME or --all"
+            ));
+        }
         let blocked = removed.extract_if(.., |lost| lost.is_blocked);
         self.conflicts.extend(blocked.map(|lost| lost.conflict()));
-        // An interrupted restore may have brought back some names of a file. The others are linked to those.
-        let file = |lost: &Lost| {
-            (
-                lost.old.file.map(|(file, _)| file),
-                lost.old.found.generation,
-                lost.operation,
-            )
-        };
-        let files = BTreeSet::from_iter(removed.iter().map(file));
-        removed.extend(returned.into_iter().filter(|lost| files.contains(&file(lost))));
+        add_returned_links(&mut removed, returned);
         Ok(removed)
     }
 
