@@ -207,6 +207,37 @@ def test_a_program_can_survive_a_writer_that_has_failed(run_job, script):
     assert run_job(script, 0)[0] == {}
 
 
+ELSEWHERE = """
+import asyncio
+
+async def save():
+    file = {}
+    try:
+        {}
+        raise KeyError
+    {}
+
+with contextlib.suppress(KeyError):
+    asyncio.run(save())
+"""
+ASYNC_FILE = ("await fs.aio.open(root + '/f', 'wb')", "await file.write(b'new')")
+CLOSERS = {
+    "task": (*ASYNC_FILE, "await asyncio.shield(file.close())"),
+    "thread": ("fs.open(root + '/f', 'wb')", "file.write(b'new')", "await asyncio.to_thread(file.close)"),
+    "text": ("fs.open(root + '/f', 'w')", "file.write('new')", "await asyncio.to_thread(file.close)"),
+}
+
+
+@pytest.mark.parametrize("opening, writing, closing", CLOSERS.values(), ids=CLOSERS)
+def test_a_close_in_another_task_or_thread_knows_of_the_exception(run_job, opening, writing, closing):
+    def stored(clause, status):
+        return run_job(ELSEWHERE.format(opening, writing, clause + closing), status)[0]
+
+    assert stored("finally: ", 0) == {}
+    assert stored("except KeyError: ", 1) == {}
+    assert stored("except KeyError: pass\n    ", 0) == {"f": "new"}
+
+
 def test_a_retry_makes_up_for_a_discarded_file(run_job):
     assert run_job(CAUGHT.format("OSError") + "file = start('f', data=b'retry')", 0)[0] == {"f": "retry"}
 

@@ -287,6 +287,32 @@ def test_an_archive_that_fsspec_finishes_in_its_finaliser_is_kept(fs, root):
     assert zipfile.ZipFile(fs.open(f"{root}/f", "rb")).read("member") == b"data"
 
 
+def test_simplecache_uploads_nothing_that_is_closed_after_a_failure(fs, root):
+    fs.write_text(f"{root}/f", "old")
+    url = f"simplecache::gabion://{root}/f"
+    with pytest.raises(KeyError), contextlib.closing(fsspec.open(url, "wb").open()) as file:
+        file.write(b"half")
+        raise KeyError
+    file = fsspec.open(url, "wb").open()
+    with pytest.raises(KeyError):
+        try:
+            file.write(b"half")
+            raise KeyError
+        finally:
+            file.close()
+    assert fs.read_text(f"{root}/f") == "old"
+    try:
+        raise KeyError
+    except KeyError:
+        with fsspec.open(url, "w") as file:
+            file.write("last")
+        assert fs.read_text(f"{root}/f") == "last"
+        file = fsspec.open(url, "wb").open()
+        file.write(b"very last")
+        file.close()
+    assert fs.read_text(f"{root}/f") == "very last"
+
+
 @pytest.mark.parametrize("layer, options", [("simplecache", {}), ("zip://member", {"zip": {"mode": "w"}})])
 def test_a_chained_url_publishes_no_half_file(fs, root, layer, options):
     fs.write_text(f"{root}/f", "old")

@@ -104,6 +104,27 @@ def is_fsspec_ending_failed_block() -> bool:
     return False
 
 
+def note_cached_path(path: str) -> None:
+    """If `simplecache` is opening `path` during an exception, note that this exception does not concern the file."""
+    error = sys.exception()
+    if error is not None and any(frame.f_code.co_qualname == "SimpleCacheFileSystem._open" for frame in _callers()):
+        vars(error).setdefault("_gabionfs_later_paths", set()).add(path)
+
+
+def is_cache_closing_after_failure() -> bool:
+    """Return whether a cache of fsspec is closing a file during a newer exception, unless its block ends normally."""
+    error = sys.exception()
+    if error is None or error.__traceback__ is None:
+        return False
+    handler = error.__traceback__.tb_frame
+    frames = list(itertools.takewhile(lambda frame: frame is not handler, _callers()))
+    exits = (frame for frame in frames if frame.f_code.co_name == "__exit__")
+    block = next((frame for frame in exits if not (frame.f_back and _is_cleanup_of_fsspec(frame.f_back))), None)
+    is_normal = block is not None and not any(isinstance(value, BaseException) for value in _exit_arguments(block))
+    paths = (frame.f_locals["self"].path for frame in frames if frame.f_code.co_qualname == "LocalTempFile.close")
+    return not is_normal and any(path not in vars(error).get("_gabionfs_later_paths", ()) for path in paths)
+
+
 def cached_files() -> list[Any]:
     """Return the file objects whose local copies a cache of fsspec is uploading, if it has made the current call."""
     for frame in _callers():

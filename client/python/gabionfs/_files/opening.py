@@ -8,6 +8,7 @@ from .._settings import Connector
 from .._values import Entry
 from .._waiting import BLOCKING, Waiter, run, wait
 from .attempt import Attempt
+from .closing import remembers_exception
 from .compressed import CompressedLog, CompressedUpload, Compressor
 from .in_place import Edit, Log
 from .output import Output
@@ -84,8 +85,12 @@ class TextFile(io.TextIOWrapper):
         """Close the file. A new file does not appear, and an existing one loses the writes that were not flushed."""
         self._writable().discard()
 
-    def close(self) -> None:
-        self.buffer.close()
+    @remembers_exception(lambda file: file.buffer._output.guard if isinstance(file.buffer, WritableFile) else None)
+    def close(self, *, _is_loss: bool | None = None) -> None:
+        if _is_loss is None:
+            self.buffer.close()
+        else:
+            self._writable().close(_is_loss=_is_loss)
 
     def _writable(self) -> WritableFile:
         if not isinstance(self._binary, WritableFile):

@@ -227,14 +227,16 @@ class Output:
         if not (had_ended or self.guard.is_inherited()):
             await self._release()
 
-    async def close(self) -> None:
-        """Wrappers and `finally` blocks call this after a failure too, without passing on the exception."""
+    async def close(self, is_loss: bool | None = None) -> None:
+        """Wrappers and `finally` blocks call this after a failure too, without passing on the exception.
+
+        `is_loss` is `None` unless the caller has asked for the call during an exception, perhaps in another task.
+        """
         if not self.has_ended and self.guard.is_collected():
             self.is_forgotten = True
-        if self.guard.is_unwinding():
-            await self.abandon(
-                "the file was closed during an exception; call commit() to keep the data, or discard()", sys.exception()
-            )
+        if is_loss is not None or self.guard.is_unwinding():
+            warning = "the file was closed during an exception; call commit() to keep the data, or discard()"
+            await self.abandon(warning, sys.exception(), bool(is_loss))
         elif not self.has_ended and self.is_forgotten and (reason := self.why_not_collectable()):
             await self.abandon(reason)
         elif not self.has_ended:
@@ -272,7 +274,7 @@ class Output:
         else:
             await self._end_normally()
 
-    async def abandon(self, warning: str | None, cause: object = None) -> None:
+    async def abandon(self, warning: str | None, cause: object = None, is_loss: bool = False) -> None:
         """End the file after its program has failed."""
         if self.has_ended or self._is_complete:
             return
@@ -285,7 +287,7 @@ class Output:
             self._was_abandoned = self._has_unsaved_data()
             await self.discard()
         if warning and is_intact and self._was_abandoned:
-            if is_in_doubt or hides_loss(cause):
+            if is_loss or is_in_doubt or hides_loss(cause):
                 self._note_loss(warning)
             self.guard.warn(warning)
 

@@ -14,6 +14,7 @@ from .._errors import Error
 from .._values import Entry
 from .._waiting import run
 from . import CLOSED, file_offset, url
+from .closing import remembers_exception
 from .collection import watch
 from .guard import is_fsspec_dropping_archive
 from .output import Output
@@ -170,13 +171,14 @@ class WritableFile(_Base):
         """Close the file. A new file does not appear, and an existing one loses the writes that were not flushed."""
         self._end(self._output.discard)
 
-    def close(self) -> None:
+    @remembers_exception(lambda file: file._output.guard)
+    def close(self, *, _is_loss: bool | None = None) -> None:
         """Store the data and close the file. During an exception, discard the data with a warning."""
         if self._is_wrapper_collected or is_fsspec_dropping_archive():
             # The wrapper's finaliser hides exceptions in both directions. The file's owner or collection decides.
             self._is_wrapper_collected, self._output.is_closed = False, True
         else:
-            self._end(self._output.close)
+            self._end(self._output.close, _is_loss)
 
     def __enter__(self) -> Self:
         self._output.enter_block()
@@ -252,9 +254,10 @@ class AsyncWritableFile:
         """Close the file without publishing it."""
         await self._output.discard()
 
-    async def close(self) -> None:
+    @remembers_exception(lambda file: file._output.guard)
+    async def close(self, *, _is_loss: bool | None = None) -> None:
         """Publish and close the file. During an exception, discard it with a warning."""
-        await self._output.close()
+        await self._output.close(_is_loss)
 
     async def __aenter__(self) -> Self:
         self._output.enter_block()

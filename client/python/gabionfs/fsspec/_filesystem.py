@@ -21,11 +21,11 @@ from fsspec.utils import isfilelike, stringify_path
 
 from .. import AsyncWritableFile, Client, Entry, Error, Progress
 from .._arguments import Buffer, remote
-from .._exit import report_loss
 from .._files import BUFFER_BYTES
-from .._files.guard import cached_files, hides_loss, is_fsspec_ending_failed_block
+from .._files.guard import note_cached_path
 from .._files.opening import Mode, open_binary, open_text, start_upload
 from .._waiting import IN_LOOP
+from . import _caching
 from ._blocking import blocking, end_with_call
 from ._copying import Copy, local_mode
 from ._moving import move, rename
@@ -100,7 +100,10 @@ class GabionFileSystem(KeyHidingFileSystem, metaclass=_Instances):
     def _strip_protocol(cls, path: Any) -> Any:
         if isinstance(path, list):
             return [cls._strip_protocol(item) for item in path]
-        return "/" + "/".join(name for name in remote(stringify_path(path)).split("/") if name not in ("", "."))
+        path = "/" + "/".join(name for name in remote(stringify_path(path)).split("/") if name not in ("", "."))
+        # This is the only call that `simplecache` makes when it creates a file.
+        note_cached_path(path)
+        return path
 
     def _open_transaction(self) -> Any:
         return next((fs.transaction for fs in (self, self._base) if fs and fs._intrans), None)
@@ -446,25 +449,7 @@ class GabionFileSystem(KeyHidingFileSystem, metaclass=_Instances):
     _blocking_put = blocking("_put")
 
     def put(self, lpath: Any, rpath: Any, *args: Any, **kwargs: Any) -> Any:
-        # `simplecache` uploads its local copy even if an exception has interrupted the writer.
-        if is_fsspec_ending_failed_block():
-            if hides_loss(error := sys.exception()):
-                report_loss(f"{type(error).__name__} interrupted the writing of {rpath}; close the file first")
-            return None
-        # It also does not pass on the mode `x`.
-        files = cached_files()
-        if not any("x" in file.mode for file in files):
-            return self._blocking_put(lpath, rpath, *args, **kwargs)
-        for file in files:
-            try:
-                # `open_files` uploads each file twice, before and after it is closed.
-                if file.closed or not file.autocommit:
-                    self.put_file(file.fn, file.path, mode="create" if "x" in file.mode else "overwrite", **kwargs)
-            except FileExistsError:
-                # The cache would serve the refused content to later readers.
-                os.remove(file.fn)
-                raise
-        return None
+        return _caching.put(self, self._blocking_put, lpath, rpath, *args, **kwargs)
 
     async def _put_file(
         self, lpath: str, rpath: str, callback: Callback = DEFAULT_CALLBACK, mode: str = "overwrite", **kwargs: Any
