@@ -238,7 +238,7 @@ fn a_name_keeps_its_account_at_a_console_with_another_key() {
             verdict: Verdict::Confirmed,
         };
         machine.apply(&command).0.unwrap();
-        let state = gabion_state::name_pins::state(&machine.rows, &identity(name)).unwrap();
+        let state = name_pins::state(&machine.rows, &identity(name)).unwrap();
         state.account.unwrap().subject
     };
     assert_eq!(subject_after_sign_in(&mut machine, "web/ann", "1"), "1");
