@@ -108,7 +108,7 @@ def gabion(*words):
 def import_keys(*options):
     """Returns the action and the notes for each account."""
     pathlib.Path("iam.zip").write_bytes(admin("GET", "export-iam"))
-    options += ("--json", "--allow-more", "--apply", "--root-user", KEY[0])
+    options += ("--json", "--apply", "--root-user", KEY[0])
     ran = gabion("serve", "s3", "keys", "import", "iam.zip", *options)
     assert ran.stdout.startswith("{"), ran
     report = {key["access_key_id"]: key for key in json.JSONDecoder().raw_decode(ran.stdout)[0]["keys"]}

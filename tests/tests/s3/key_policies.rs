@@ -181,12 +181,7 @@ fn accounts_from_minio_keep_their_secrets_and_gain_no_rights() {
     put(&s3, "/logs/k", "bytes");
     let import = |policies, options: &[&str]| {
         let archive = export(&cluster.scratch("iam.zip"), policies);
-        let outcome = s3
-            .keys()
-            .args(["import", "--json", "--allow-more"])
-            .arg(archive)
-            .args(options)
-            .run();
+        let outcome = s3.keys().args(["import", "--json"]).arg(archive).args(options).run();
         // Bob's denial cannot be enforced.
         assert_eq!(outcome.code(), 2, "{outcome}");
         let report = serde_json::Deserializer::from_slice(&outcome.stdout)
@@ -332,13 +327,7 @@ fn an_import_brings_back_no_key_that_has_ended() {
         assert_eq!(refused.code(), 2, "{refused}");
         assert!(refused.to_string().contains("2026-01-04"), "{refused}");
     }
-    // An old archive has a new time if somebody has packed it again.
-    let held = import(8, "enabled", &[]);
-    assert_eq!(held.code(), 2, "{held}");
-    assert!(String::from_utf8_lossy(&held.stdout).contains("--allow-more"), "{held}");
     assert_eq!(readers(), "bob");
-    import(8, "enabled", &["--allow-more"]).ok();
-    assert_eq!(readers(), "bob eve");
     import(9, "enabled", &["--revive", "*"]).ok();
     assert_eq!(readers(), "ann bob eve");
 
@@ -370,7 +359,7 @@ fn an_import_into_a_copy_adds_no_key_that_was_removed_from_the_original() {
     }
 
     for root in ["/s3", "/copy"] {
-        let report = import(root, &["--apply", "--allow-more"]).ok();
+        let report = import(root, &["--apply"]).ok();
         assert_eq!(report.json()["keys"][0]["action"], "skip (removed)", "{report}");
         assert_ne!(keys(root).args(["show", "ann"]).run().code(), 0);
     }

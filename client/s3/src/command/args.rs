@@ -264,9 +264,6 @@ pub(crate) struct ImportKeys {
     /// Import this account again, although its key was removed or is at another root (can be repeated; '*' means all)
     #[arg(long, value_name = "NAME")]
     pub(crate) revive: Vec<String>,
-    /// Let a later import add, enable and update keys; this confirms that the archive is up to date
-    #[arg(long)]
-    pub(crate) allow_more: bool,
     /// Accept an archive that is older than an imported one, although it may bring back old secrets and rights
     #[arg(long)]
     pub(crate) allow_older: bool,

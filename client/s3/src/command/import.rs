@@ -3,8 +3,7 @@
 //! Invariants:
 //! * After a successful run, no key from that MinIO works unless its account works there.
 //! * A key that has ended returns only if the operator asks for it. For that, the masters remember the names that keys have had at any root.
-//! * Nothing in an archive proves its age. After the first import, a run therefore only takes access away, unless the operator asks for
-//!   more. The time in the archive merely catches mistakes.
+//! * An older archive does not undo what a newer one has changed, unless the operator asks for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -22,8 +21,6 @@ use crate::command::args::ImportKeys;
 use crate::store;
 use crate::store::cached::CACHE_TIME;
 
-const ADDED: &str = "add";
-const UPDATED: &str = "update";
 const OMITTED: &str = "omit";
 
 /// What happens to one account.
@@ -41,8 +38,6 @@ struct Plan<'a> {
     exported: String,
     /// The names that keys have ever had.
     used_names: BTreeSet<String>,
-    /// Whether any account may get access that it does not have now.
-    may_give: bool,
     /// The keys as they will be after the steps so far.
     keys: BTreeMap<String, AccessKey>,
 }
@@ -56,19 +51,6 @@ impl Plan<'_> {
 
     fn is_revived(&self, name: &str) -> bool {
         self.options.revive.iter().any(|given| given == name || given == "*")
-    }
-
-    /// Leaves an account as it is if its step could give access that the operator has not asked for.
-    fn permitted(&self, (mut outcome, new): (Outcome, Option<AccessKey>)) -> (Outcome, Option<AccessKey>) {
-        if self.may_give || self.is_revived(&outcome.access_key_id) || ![ADDED, UPDATED].contains(&outcome.action) {
-            return (outcome, new);
-        }
-        let why = "an old archive would give access back; if this one is up to date, add --allow-more";
-        outcome
-            .notes
-            .insert(0, format!("cannot {} it, because {why}", outcome.action));
-        outcome.action = OMITTED;
-        (outcome, None)
     }
 
     /// Returns the time of the archive that `key` comes from, if that is newer than this one.
@@ -122,7 +104,7 @@ impl Plan<'_> {
                     old.map(|old| self.disabled(old)),
                 )
             }
-            (Ok(key), None, _) => (ADDED, Some(self.marked(key).owned_by_namesake())),
+            (Ok(key), None, _) => ("add", Some(self.marked(key).owned_by_namesake())),
             (Ok(key), Some(old), _) => {
                 let mut new = updated(old, self.marked(key));
                 if old.imported.as_ref().is_some_and(|imported| imported.has_own_policy)
@@ -135,7 +117,7 @@ impl Plan<'_> {
                 match new == self.dated(old.clone()) {
                     // A time from a wrong clock must not hold up the later imports too.
                     true => ("keep", self.newer_export(old).map(|_| new)),
-                    false => (UPDATED, Some(new)),
+                    false => ("update", Some(new)),
                 }
             }
         };
@@ -223,7 +205,6 @@ pub(super) async fn run(
         exported,
         keys: keys.all().await?,
         used_names: keys.used_names().await?,
-        may_give: options.allow_more || options.allow_older,
     };
     let newest = plan.keys.values().filter_map(|key| plan.newer_export(key)).max();
     if let Some(newest) = newest.filter(|_| !options.allow_older) {
@@ -241,7 +222,6 @@ pub(super) async fn run(
             .map(|key| key.name.clone()),
     );
     let present = BTreeSet::from_iter(accounts.iter().map(|account| account.name.clone()));
-    plan.may_give |= imported.is_empty() && plan.used_names.is_disjoint(&present);
     let (mut outcomes, mut has_changed) = (Vec::new(), false);
     for name in imported.difference(&present) {
         if apply {
@@ -263,7 +243,7 @@ pub(super) async fn run(
             plan.keys = keys.all().await?;
         }
         for account in accounts {
-            let (mut outcome, new) = plan.permitted(plan.step(account));
+            let (mut outcome, new) = plan.step(account);
             if let Some(new) = new {
                 let old = plan.keys.get(&new.name);
                 has_changed |= old.is_some();

@@ -179,7 +179,7 @@ impl Gateway {
         );
         std::fs::write(&file, bytes.into_inner()).expect("the archive can be written");
         // The command fails if it leaves an account out.
-        self.manage_keys(&["import", &file, "--allow-more", "--apply"]).await;
+        self.manage_keys(&["import", &file, "--apply"]).await;
     }
 }
 

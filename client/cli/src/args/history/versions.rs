@@ -141,7 +141,7 @@ pub(crate) struct Restore {
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("which").required(true))]
 #[command(after_help = "\
-This bypasses the trash. If you delete the newest version, the previous one becomes current.
+This bypasses the trash. If you delete the newest version of a file, its previous content becomes current.
 
 Examples:
   # Delete one version
