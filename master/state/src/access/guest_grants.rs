@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use gabion_protocol::access::{DirectoryGrant, Right, history_of};
 use gabion_protocol::ids::Ino;
 use gabion_protocol::keys::{Identity, Role, guest_home};
-use gabion_protocol::messages::master::S3Owner;
 use gabion_protocol::messages::master::mirrors::{Item, ItemKind};
 use gabion_protocol::path::FsPath;
 
@@ -133,12 +132,10 @@ pub(crate) fn effective(
 pub(crate) fn s3_owners(rows: &dyn Rows) -> Result<BTreeMap<Identity, Vec<TakenKey>>, RowsError> {
     let mut found = BTreeMap::<_, Vec<_>>::new();
     for (row, taken) in key::scan_prefix::<TakenKey>(rows, TakenKey::ALL, usize::MAX)? {
-        if let Some(Item::OwnedS3Key {
-            owner: S3Owner::Person(person),
-            ..
-        }) = taken.item
-        {
-            found.entry(person).or_default().push(row);
+        if let Some(Item::OwnedS3Key { owner, .. }) = taken.item {
+            for person in owner.people() {
+                found.entry(person).or_default().push(row.clone());
+            }
         }
     }
     Ok(found)

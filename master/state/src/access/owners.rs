@@ -1,6 +1,6 @@
 //! Whom a credential belongs to, and whether it still works.
 //!
-//! A *person* is a key's holder or a console user. An S3 key belongs to a person or to another S3 key.
+//! A *person* is a key's holder or a console user. An S3 key belongs to a person, to two jointly, or to another S3 key.
 //!
 //! Invariant: a credential works only while its owner does, and one that has ended never works again.
 
@@ -31,13 +31,33 @@ pub fn is_valid(rows: &dyn Rows, person: &Identity) -> Result<bool, RowsError> {
 /// Who stands behind an S3 key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Behind {
-    /// This person owns it, or the topmost key above it.
-    Person(Identity),
+    /// These people own it, or the topmost key above it.
+    People(Vec<Identity>),
     /// The topmost key comes from an earlier release, and has no owner yet. It ends with the person of its name, which is given here if
     /// that is another key.
     Nobody(Option<String>),
     /// A key above it has been removed.
     Removed,
+}
+
+/// Returns the first of `people` whose credentials do not work.
+pub(crate) fn first_invalid(rows: &dyn Rows, people: Vec<Identity>) -> Result<Option<Identity>, RowsError> {
+    for person in people {
+        if !is_valid(rows, &person)? {
+            return Ok(Some(person));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns whether a provider refuses one of `people`.
+pub(crate) fn is_any_refused(rows: &dyn Rows, people: &[Identity]) -> Result<bool, RowsError> {
+    for person in people {
+        if delegates::is_refused_anywhere(rows, person)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Returns who stands behind a key of `owner` at the gateway's `root`.
@@ -46,7 +66,7 @@ pub(crate) fn behind(rows: &dyn Rows, root: Ino, owner: Option<&S3Owner>) -> Res
     for _ in 0..=PARENTS_MAX {
         owner = match owner {
             None => return Ok(Behind::Nobody(top)),
-            Some(S3Owner::Person(person)) => return Ok(Behind::Person(person)),
+            Some(owner @ (S3Owner::Person(_) | S3Owner::Joint { .. })) => return Ok(Behind::People(owner.people())),
             Some(S3Owner::Key { name, number }) => match key::get(rows, &s3_keys::row(root, &name))? {
                 Some(parent) if parent.number == number => {
                     top = Some(name);
@@ -62,7 +82,7 @@ pub(crate) fn behind(rows: &dyn Rows, root: Ino, owner: Option<&S3Owner>) -> Res
 /// Returns whether a key of `owner` works at the gateway's `root`.
 pub(crate) fn works(rows: &dyn Rows, root: Ino, owner: Option<&S3Owner>) -> Result<bool, RowsError> {
     match behind(rows, root, owner)? {
-        Behind::Person(person) => is_valid(rows, &person),
+        Behind::People(people) => Ok(first_invalid(rows, people)?.is_none()),
         Behind::Nobody(_) => Ok(true),
         Behind::Removed => Ok(false),
     }
@@ -71,7 +91,7 @@ pub(crate) fn works(rows: &dyn Rows, root: Ino, owner: Option<&S3Owner>) -> Resu
 /// Returns whether the key `name` of `owner` at the gateway's `root` waits for a provider to confirm its person again.
 pub(crate) fn is_suspended(rows: &dyn Rows, root: Ino, name: &str, owner: Option<&S3Owner>) -> Result<bool, RowsError> {
     match behind(rows, root, owner)? {
-        Behind::Person(person) => delegates::is_refused_anywhere(rows, &person),
+        Behind::People(people) => is_any_refused(rows, &people),
         Behind::Nobody(top) => delegates::is_refused_anywhere(rows, &client(top.as_deref().unwrap_or(name))),
         Behind::Removed => Ok(false),
     }
@@ -81,13 +101,17 @@ pub(crate) fn is_suspended(rows: &dyn Rows, root: Ino, name: &str, owner: Option
 pub(crate) fn same_person(rows: &dyn Rows, holder: &Identity) -> Result<BTreeSet<Identity>, RowsError> {
     let mut found = BTreeSet::from_iter(guest_grants::s3_owners(rows)?.into_keys());
     for (row, stored) in all_s3_keys(rows)? {
-        if let S3Owner::Person(owner) = stored.key.owner.unwrap_or_else(|| S3Owner::Person(client(&row.name))) {
-            found.insert(owner);
-        }
+        found.extend(direct_owners(&row.name, &stored));
     }
     let person = delegates::person_behind(holder);
     found.retain(|owner| delegates::person_behind(owner) == person);
     Ok(found)
+}
+
+/// Returns the people with whom the S3 key `name` ends, unless it belongs to another key.
+fn direct_owners(name: &str, stored: &StoredS3Key) -> Vec<Identity> {
+    let owner = stored.key.owner.as_ref();
+    owner.map_or_else(|| vec![client(name)], S3Owner::people)
 }
 
 /// Returns the holder of the client key that has the `name` of an S3 key, if that key is valid and has been granted or used.
@@ -129,12 +153,15 @@ pub fn unowned_s3_keys(rows: &dyn Rows) -> Result<Vec<String>, RowsError> {
 /// Deletes the S3 keys whose owners have ended. Call it after a revocation, and after the removal of an S3 key.
 pub(crate) fn sweep(tx: &mut Tx<'_>) -> Result<(), RowsError> {
     for (row, stored) in all_s3_keys(tx.rows())? {
-        // A provider may refuse somebody only because their password has changed, so their keys wait for the next sign-in.
-        let is_waiting = match behind(tx.rows(), row.root, stored.key.owner.as_ref())? {
-            Behind::Person(person) => delegates::is_refused(tx.rows(), &person)?,
-            _ => false,
-        };
-        if !is_waiting && !works(tx.rows(), row.root, stored.key.owner.as_ref())? {
+        let found = behind(tx.rows(), row.root, stored.key.owner.as_ref())?;
+        let mut has_ended = found == Behind::Removed;
+        if let Behind::People(people) = found {
+            for person in &people {
+                // A provider may refuse somebody only because their password has changed, so their keys wait for the next sign-in.
+                has_ended |= !delegates::is_refused(tx.rows(), person)? && !is_valid(tx.rows(), person)?;
+            }
+        }
+        if has_ended {
             tx.delete(&row);
         }
     }
@@ -144,8 +171,7 @@ pub(crate) fn sweep(tx: &mut Tx<'_>) -> Result<(), RowsError> {
 /// Deletes this site's S3 keys of `person`, so that the next holder of the name gets none of them.
 pub(crate) fn end_credentials(tx: &mut Tx<'_>, person: &Identity) -> Result<(), RowsError> {
     for (row, stored) in all_s3_keys(tx.rows())? {
-        let owner = stored.key.owner.unwrap_or_else(|| S3Owner::Person(client(&row.name)));
-        if matches!(&owner, S3Owner::Person(owner) if owner == person) {
+        if direct_owners(&row.name, &stored).contains(person) {
             tx.delete(&row);
         }
     }

@@ -49,35 +49,41 @@ pub(crate) fn possible_members(rows: &dyn Rows, name: &str) -> Result<BTreeSet<I
 /// Returns the owner of the new S3 key `name` if its `sender` names none.
 ///
 /// An operator adds keys for others, so these must not end when the operator leaves. They belong to the person of their name, who needs
-/// no other key. What a client adds under an unknown name is its own. A revoked name is known, so its key cannot return that way.
-pub(crate) fn default_owner(rows: &dyn Rows, name: &str, sender: &Identity) -> Result<Identity, RowsError> {
-    let is_for_namesake = is_person_name(name) && (sender.role == Role::Operator || !holders(rows, name)?.is_empty());
+/// no other key. What a client adds under an unknown name also ends with that client, because it may have made the name up.
+pub(crate) fn default_owner(rows: &dyn Rows, name: &str, sender: &Identity) -> Result<S3Owner, RowsError> {
+    let (creator, namesake) = (sender.holder(), owners::client(name));
+    if !is_person_name(name) || creator == namesake {
+        return Ok(S3Owner::Person(creator));
+    }
+    // A joint key of another gateway does not show that there is such a person.
+    let is_made_up = owners::all_s3_keys(rows)?
+        .iter()
+        .any(|(row, stored)| row.name == name && matches!(stored.key.owner, Some(S3Owner::Joint { .. })));
+    let is_for_namesake = sender.role == Role::Operator || !is_made_up && !holders(rows, name)?.is_empty();
     Ok(if is_for_namesake {
-        owners::client(name)
+        S3Owner::Person(namesake)
     } else {
-        sender.holder()
+        S3Owner::Joint { creator, namesake }
     })
 }
 
-/// Returns the S3 keys and the sign-ins of all people.
+/// Returns the S3 keys and the sign-ins of all people. A joint key appears once for each owner.
 ///
 /// # Errors
 /// [`RowsError`] if the store fails or a row is damaged.
 pub fn credentials(rows: &dyn Rows) -> Result<Vec<Credential>, RowsError> {
     let mut found = Vec::new();
     for (row, stored) in owners::all_s3_keys(rows)? {
-        let owner = match owners::behind(rows, row.root, stored.key.owner.as_ref())? {
-            Behind::Person(person) => person,
-            Behind::Nobody(top) => owners::client(top.as_ref().unwrap_or(&row.name)),
+        let people = match owners::behind(rows, row.root, stored.key.owner.as_ref())? {
+            Behind::People(people) => people,
+            Behind::Nobody(top) => vec![owners::client(top.as_ref().unwrap_or(&row.name))],
             Behind::Removed => continue,
         };
         let root = key::get(rows, &S3RootKey(row.root))?.map(|root| root.path);
-        found.push(s3_key(
-            row.name,
-            owner,
-            stored.key.owner.as_ref().and_then(parent_of),
-            root,
-        ));
+        let parent = stored.key.owner.as_ref().and_then(parent_of);
+        for owner in people {
+            found.push(s3_key(row.name.clone(), owner, parent.clone(), root.clone()));
+        }
     }
     found.extend(guest_s3_keys(rows)?);
     for (AccountPinKey(owner), pin) in key::scan_prefix::<AccountPinKey>(rows, AccountPinKey::ALL, usize::MAX)? {
@@ -106,10 +112,11 @@ fn guest_s3_keys(rows: &dyn Rows) -> Result<Vec<Credential>, RowsError> {
     let mut found = Vec::new();
     for ((root, tag, name), owner) in &owned {
         let top = parent_of(owner).map_or(Some(owner), |parent| owned.get(&(*root, *tag, parent)));
-        if let Some(S3Owner::Person(person)) = top
-            && owners::is_valid(rows, person)?
-        {
-            found.push(s3_key(name.clone(), person.clone(), parent_of(owner), None));
+        let people = top.map(S3Owner::people).unwrap_or_default();
+        if owners::first_invalid(rows, people.clone())?.is_none() {
+            for person in people {
+                found.push(s3_key(name.clone(), person, parent_of(owner), None));
+            }
         }
     }
     Ok(found)
@@ -117,7 +124,7 @@ fn guest_s3_keys(rows: &dyn Rows) -> Result<Vec<Credential>, RowsError> {
 
 fn parent_of(owner: &S3Owner) -> Option<String> {
     match owner {
-        S3Owner::Person(_) => None,
+        S3Owner::Person(_) | S3Owner::Joint { .. } => None,
         S3Owner::Key { name, .. } => Some(name.clone()),
     }
 }

@@ -161,7 +161,7 @@ pub(crate) fn change(
                 (None, Some(old)) => old.key.owner.clone(),
                 (None, None) => {
                     let sender = tx.command.sender().ok_or(Refusal::SenderUnknown)?;
-                    Some(S3Owner::Person(people::default_owner(tx.rows(), name, &sender.key)?))
+                    Some(people::default_owner(tx.rows(), name, &sender.key)?)
                 }
                 (named, _) => named,
             };
@@ -179,11 +179,13 @@ pub(crate) fn change(
             // A suspended key can still be changed.
             let has_new_owner = old.as_ref().is_none_or(|old| old.key.owner != owner);
             match owners::behind(tx.rows(), directory, owner.as_ref())? {
-                Behind::Person(owner) if has_new_owner && !owners::is_valid(tx.rows(), &owner)? => {
-                    return Err(Refusal::OwnerRevoked { owner }.into());
+                Behind::People(all) if has_new_owner => {
+                    if let Some(owner) = owners::first_invalid(tx.rows(), all)? {
+                        return Err(Refusal::OwnerRevoked { owner }.into());
+                    }
                 }
                 Behind::Removed => return Err(UNEXPECTED.into()),
-                Behind::Person(_) | Behind::Nobody(_) => {}
+                Behind::People(_) | Behind::Nobody(_) => {}
             }
             // The keys below it may now have too many parents.
             if old.is_some() && has_new_owner {

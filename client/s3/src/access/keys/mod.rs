@@ -211,7 +211,7 @@ impl AccessKey {
     /// Returns the name of the key's owner, if that is a person.
     pub(crate) fn person(&self) -> Option<&str> {
         match &self.owner {
-            Some(S3Owner::Person(person)) => Some(&person.id),
+            Some(S3Owner::Person(person) | S3Owner::Joint { creator: person, .. }) => Some(&person.id),
             Some(S3Owner::Key { .. }) | None => None,
         }
     }

@@ -59,7 +59,7 @@ fn start() -> (Machine, KeyClient) {
 }
 
 #[test]
-fn a_new_key_belongs_to_its_namesake_unless_a_client_makes_the_name_up() {
+fn a_new_key_belongs_to_its_namesake_and_to_a_client_that_makes_the_name_up() {
     let (mut machine, mut root) = start();
     machine.change_keys(grant("ann", "/s3", Right::Read));
     machine.change_keys(grant("bob", "/s3", Right::Manage));
@@ -68,17 +68,37 @@ fn a_new_key_belongs_to_its_namesake_unless_a_client_makes_the_name_up() {
     bob.run_all(&mut machine, [add("/s3", "ann"), add("/s3", "spare")]);
     let revision = find(&machine, "app").revision;
     bob.run_all(&mut machine, [change("/s3", s3_keys::put("app", Some(revision)))]);
-    for (name, owner) in [
-        ("ann", "ann"),
-        ("app", "app"),
-        ("eve@example.org", "eve@example.org"),
-        ("spare", "bob"),
-    ] {
+    for (name, owner) in [("ann", "ann"), ("app", "app"), ("eve@example.org", "eve@example.org")] {
         assert_eq!(find(&machine, name).key.owner, Some(person(owner)));
     }
     machine.change_keys(revoke("bob"));
     machine.change_keys(revoke("eve@example.org"));
     assert_eq!(names(&machine, "/s3"), "ann app");
+    machine.check();
+}
+
+#[test]
+fn a_key_that_a_client_adds_before_its_person_joins_ends_with_either() {
+    let (mut machine, mut root) = start();
+    root.run_all(&mut machine, [mkdir("/other")]);
+    machine.change_keys(grant("gateway", "/", Right::Manage));
+    let mut gateway = KeyClient::new(&machine, "gateway", 2);
+    gateway.run_all(&mut machine, ["app", "bob", "eve"].map(|name| add("/s3", name)));
+    let job = put("job", parent(&machine, "bob"), None);
+    let chosen = put("kim", person("gateway"), None);
+    gateway.run_all(&mut machine, [job, chosen, add("/other", "app")]);
+    machine.change_keys(grant("bob", "/s3", Right::Read));
+    let mut shown = people::credentials(&machine.rows).unwrap();
+    shown.retain(|credential| credential.owner == identity("bob"));
+    let shown = Vec::from_iter(shown.into_iter().filter_map(|credential| credential.name));
+    assert_eq!(shown, ["bob", "job"]);
+
+    for name in ["bob", "eve", "kim"] {
+        machine.change_keys(revoke(name));
+    }
+    assert_eq!(names(&machine, "/s3"), "app kim");
+    machine.change_keys(revoke("gateway"));
+    assert_eq!(people::credentials(&machine.rows).unwrap(), []);
     machine.check();
 }
 

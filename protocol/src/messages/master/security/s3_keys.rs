@@ -30,6 +30,25 @@ pub enum S3Owner {
         /// Its [number](StoredS3Key::number), so that a later key with that name does not count.
         number: u64,
     },
+    /// The default if a client adds a key under a name that the masters do not know. The key ends with either of the two.
+    Joint {
+        /// The holder of that client key.
+        creator: Identity,
+        /// The person of the S3 key's name, who may have yet to join.
+        namesake: Identity,
+    },
+}
+
+impl S3Owner {
+    /// Returns the people with whom the key ends, unless it belongs to another key.
+    #[must_use]
+    pub fn people(&self) -> Vec<Identity> {
+        match self {
+            Self::Person(person) => vec![person.clone()],
+            Self::Key { .. } => Vec::new(),
+            Self::Joint { creator, namesake } => vec![creator.clone(), namesake.clone()],
+        }
+    }
 }
 
 /// An S3 key. Whatever the masters must act on is a typed field.

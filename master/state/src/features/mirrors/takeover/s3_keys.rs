@@ -13,7 +13,7 @@ use gabion_protocol::path::FsPath;
 use super::source::{BATCH, Candidates, Source};
 use super::{buckets, people, table};
 use crate::access::s3_keys::{self, OwnKeys};
-use crate::access::{delegates, guest_grants, inodes, owners};
+use crate::access::{guest_grants, inodes, owners};
 use crate::cluster::events;
 use crate::history::lookup;
 use crate::migrate::s3_keys::make_void;
@@ -75,6 +75,11 @@ pub(super) fn own(source: &Source<'_>, after: &str) -> Result<Candidates, RowsEr
         let item = match stored.key.owner.or(namesake) {
             Some(S3Owner::Person(person)) if source.has_people => {
                 let owner = S3Owner::Person(people::name_there(source, person));
+                Some(Item::OwnedS3Key { number, text, owner })
+            }
+            Some(S3Owner::Joint { creator, namesake }) if source.has_people => {
+                let [creator, namesake] = [creator, namesake].map(|person| people::name_there(source, person));
+                let owner = S3Owner::Joint { creator, namesake };
                 Some(Item::OwnedS3Key { number, text, owner })
             }
             // The previous release would not end a key together with the one above it.
@@ -265,8 +270,9 @@ pub(super) fn works(
         }
         match owner(taken.admitted()) {
             None => return Ok(true),
-            Some(S3Owner::Person(person)) => {
-                return Ok(owners::is_valid(rows, &person)? && !delegates::is_refused_anywhere(rows, &person)?);
+            Some(top @ (S3Owner::Person(_) | S3Owner::Joint { .. })) => {
+                let all = top.people();
+                return Ok(!owners::is_any_refused(rows, &all)? && owners::first_invalid(rows, all)?.is_none());
             }
             Some(S3Owner::Key { name: parent, number }) => (name, expected) = (parent, Some(number)),
         }

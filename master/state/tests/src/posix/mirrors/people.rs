@@ -41,7 +41,7 @@ impl World {
     fn add_s3_key(&mut self, name: &str, owner: S3Owner) {
         let key = S3Key {
             scope: match owner {
-                S3Owner::Person(_) => S3Scope::Bucket("m".to_owned()),
+                S3Owner::Person(_) | S3Owner::Joint { .. } => S3Scope::Bucket("m".to_owned()),
                 S3Owner::Key { .. } => S3Scope::OwnPolicy,
             },
             value: Secret(Vec::new()),
@@ -252,6 +252,32 @@ fn s3_keys_and_service_accounts_end_with_their_owner_at_both_sites() {
     home.follow_with_items(&mut away, 2);
     assert_eq!(away.s3_key_names(), ["kim", "kim-app"]);
     assert_eq!(home.s3_key_names(), ["kim", "kim-app"]);
+}
+
+#[test]
+fn a_joint_s3_key_ends_at_both_sites_with_either_owner() {
+    let (mut home, mut away) = with_bucket();
+    for (creator, name) in [
+        ("gateway", "ann"),
+        ("gateway", "bob"),
+        ("ci", "eve"),
+        ("gateway", "kim"),
+    ] {
+        let (creator, namesake) = (identity(creator), identity(name));
+        home.add_s3_key(name, S3Owner::Joint { creator, namesake });
+    }
+    away.follow_with_items(&mut home, 2);
+    away.act(MirrorAction::Promote).unwrap();
+    away.revoke("bob");
+    away.revoke("ci");
+    assert_eq!(away.s3_key_names(), ["ann", "kim"]);
+
+    home.reverse(&away);
+    home.complete(&away);
+    home.revoke("ann");
+    home.follow_with_items(&mut away, 2);
+    assert_eq!(away.s3_key_names(), ["kim"]);
+    assert_eq!(home.s3_key_names(), ["kim"]);
 }
 
 #[test]
