@@ -263,6 +263,8 @@ fn a_grant_is_suspended_and_reported_until_its_directory_is_back() {
         );
         let listed = operate(&cluster, "admin key list");
         assert!(listed.stderr.contains("/teams/a is granted to ann"), "{listed}");
+        let shown = operate(&cluster, "admin key show ann");
+        assert!(shown.to_string().contains("write /teams/a (suspended)"), "{shown}");
         for line in back {
             operate(&cluster, line);
         }

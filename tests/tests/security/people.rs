@@ -36,6 +36,13 @@ fn a_person_is_shown_and_then_refused_by_every_gateway() {
         assert_eq!(key["name"], name);
         assert_eq!(key["grants"], json!([{ "path": "/s3/data", "right": "read" }]));
     }
+    assert_eq!(shown["suspended"], json!([]));
+    operate(&cluster, "mkdir /home");
+    operate(&cluster, "admin key grant ann /home --read --apply");
+    operate(&cluster, "mv /home /moved");
+    let suspended = json!([{ "name": "ann", "grants": [{ "path": "/home", "right": "read" }] }]);
+    let shown = operate(&cluster, "admin key show ann -o json").json();
+    assert_eq!(shown["suspended"], suspended);
     let partial = operate(&cluster, "admin key revoke ann --role client");
     assert!(partial.stderr.contains("web/ann stays valid"), "{partial}");
     let planned = operate(&cluster, "admin key revoke ann");

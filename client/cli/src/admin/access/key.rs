@@ -61,7 +61,8 @@ pub(super) fn key_json(key: &KeyInfo, default: DefaultAccess) -> impl Serialize 
         .list("uses", uses)
 }
 
-pub(super) fn shown_access(key: &KeyInfo, default: DefaultAccess) -> String {
+/// `suspended` has the keys with suspended grants, each with only those.
+pub(super) fn shown_access(key: &KeyInfo, default: DefaultAccess, suspended: &[KeyInfo]) -> String {
     let is_default = key.identity.role == Role::Client && key.grants.is_none();
     let shown = match Access::of(key, default) {
         Access::Full if is_default => "full (default)",
@@ -71,8 +72,13 @@ pub(super) fn shown_access(key: &KeyInfo, default: DefaultAccess) -> String {
         Access::Server => "server",
         Access::Revoked => "revoked",
         Access::Granted => {
-            let grants = key.grants.iter().flatten().map(describe_grant);
-            let grants = Vec::from_iter(grants.map(|(right, path)| format!("{right} {path}")));
+            let own = suspended.iter().find(|other| other.identity == key.identity);
+            let marked = own.and_then(|own| own.grants.as_deref()).unwrap_or_default();
+            let grants = Vec::from_iter(key.grants.iter().flatten().map(|grant| {
+                let (right, path) = describe_grant(grant);
+                let mark = if marked.contains(grant) { " (suspended)" } else { "" };
+                format!("{right} {path}{mark}")
+            }));
             return text::printable(&grants.join(", ")).into_owned();
         }
     };
@@ -177,22 +183,23 @@ pub(crate) fn describe_grant(grant: &DirectoryGrant) -> (String, FsPath) {
 async fn list(context: &Context, format: Format) -> Result<(), Failure> {
     let list = context.operator.keys().await?;
     let (default, keys) = (list.default, list.keys);
+    let suspended = context.operator.suspended_grants().await?;
     let records = Vec::from_iter(keys.iter().map(|key| key_json(key, default)));
     let all = object().with("default", default).with("keys", &records);
-    print(format, &all, &records, || table(&keys, default))?;
+    print(format, &all, &records, || table(&keys, default, &suspended))?;
     if format == Format::Table {
         context.say(match default {
             DefaultAccess::Full => "client keys that have never been granted a directory have full access",
             DefaultAccess::None => "client keys that have never been granted a directory have no access",
         });
-        warn_of_suspended_grants(context).await?;
+        warn_of_suspended_grants(context, &suspended);
     }
     Ok(())
 }
 
-async fn warn_of_suspended_grants(context: &Context) -> Result<(), Failure> {
+fn warn_of_suspended_grants(context: &Context, suspended: &[KeyInfo]) {
     let mut holders = BTreeMap::<_, BTreeSet<String>>::new();
-    for key in context.operator.suspended_grants().await? {
+    for key in suspended {
         for grant in key.grants.iter().flatten() {
             let (_, directory) = describe_grant(grant);
             holders.entry(directory).or_default().insert(key.identity.id.clone());
@@ -204,10 +211,9 @@ async fn warn_of_suspended_grants(context: &Context) -> Result<(), Failure> {
             format!("warning: {path} is granted to {names}, but that is suspended until the same directory is back");
         context.say(&text::printable(&warning));
     }
-    Ok(())
 }
 
-pub(super) fn table(keys: &[KeyInfo], default: DefaultAccess) -> Table {
+pub(super) fn table(keys: &[KeyInfo], default: DefaultAccess, suspended: &[KeyInfo]) -> Table {
     Columns::of(keys)
         .names("name", |key| &key.identity.id)
         .words("role", |key| key.identity.role)
@@ -220,7 +226,7 @@ pub(super) fn table(keys: &[KeyInfo], default: DefaultAccess) -> Table {
             distinct(key, |kind| if kind.is_encrypted { "yes" } else { "no" })
         })
         .words("root", |key| distinct(key, |kind| kind.root))
-        .words("access", |key| shown_access(key, default))
+        .words("access", |key| shown_access(key, default, suspended))
         .table()
 }
 
@@ -289,17 +295,18 @@ mod tests {
             key(Role::Client, "eve", Some(&grants)),
             key(Role::Operator, "op", None),
         ];
+        let suspended = [key(Role::Client, "ann", Some(&grants[..1]))];
 
         let expected = "\
 NAME  ROLE      LAST USE                   FROM      LEVEL  TLS     ROOT  ACCESS
-ann   client    1970-01-01 00:00:02+00:00  10.0.0.7  2,3    no,yes  1     write /a, read /b\\u{1b}
+ann   client    1970-01-01 00:00:02+00:00  10.0.0.7  2,3    no,yes  1     write /a (suspended), read /b\\u{1b}
 bob   client    -                          -         -      -       -     full (default)
 ci    client    -                          -         -      -       -     none
 eve   client    -                          -         -      -       -     revoked
 op    operator  -                          -         -      -       -     full
 ";
         assert_eq!(
-            table(&keys, DefaultAccess::Full).to_string(),
+            table(&keys, DefaultAccess::Full, &suspended).to_string(),
             crate::records::tests::in_local_time(expected)
         );
         let expected = r#"{"name":"ann","role":"client","access":"granted","grants":[{"path":"/a","right":"write"},{"path":"/b\u001b","right":"read"}],"uses":[{"time":"1970-01-01T00:00:02Z","address":"10.0.0.7","level":3,"tls":true,"root":1},{"time":"1970-01-01T00:00:01Z","address":"10.0.0.7","level":2,"tls":false,"root":1}]}"#;

@@ -16,6 +16,12 @@ pub(super) async fn show(context: &Context, name: &str, format: Format) -> Resul
         let help = "`gabion admin key list` shows the keys that have been used or granted a directory";
         return Err(Failure::code(ErrorCode::NotFound, message, help));
     }
+    let mut suspended = context.operator.suspended_grants().await?;
+    let holders = Vec::from_iter(person.keys.iter().chain(&person.groups).map(|key| &key.identity));
+    suspended.retain(|key| holders.contains(&&key.identity));
+    let suspended_json = suspended
+        .iter()
+        .map(|key| object().with("name", &key.identity.id).with("grants", &key.grants));
     let group_json = person.groups.iter().map(|group| {
         object()
             .with("name", &group.identity.id)
@@ -26,12 +32,13 @@ pub(super) async fn show(context: &Context, name: &str, format: Format) -> Resul
         .with("name", name)
         .list("keys", person.keys.iter().map(|key| key_json(key, person.default)))
         .list("groups", group_json)
+        .list("suspended", suspended_json)
         .list("credentials", person.credentials.iter().map(credential_json));
     print_record(format, &record, &|output| {
-        output.table(&table(&person.keys, person.default))?;
+        output.table(&table(&person.keys, person.default, &suspended))?;
         let groups = Columns::of(&person.groups)
             .names("group", |group| &group.identity.id)
-            .words("access", |group| shown_access(group, person.default));
+            .words("access", |group| shown_access(group, person.default, &suspended));
         for table in [groups.table(), credential_table(&person.credentials)] {
             if !table.is_empty() {
                 output.line("")?;
