@@ -1,5 +1,7 @@
 //! Creates and removes the ends of mirrors, and changes their roles.
 
+use std::collections::BTreeSet;
+
 use gabion_protocol::access::Right;
 use gabion_protocol::ids::SessionId;
 use gabion_protocol::keys::is_key_name;
@@ -11,7 +13,7 @@ use gabion_protocol::path::FsPath;
 
 use super::bases::Bases;
 use super::retained::Start;
-use super::takeover::{import, pairing, s3_keys};
+use super::takeover::{guests, import, pairing, s3_keys};
 use super::{condition, damage, ends, rescue, rounds};
 use crate::access::{granted_directories, inodes, room};
 use crate::cluster::events;
@@ -68,7 +70,7 @@ pub(crate) fn run(
     {
         return Err(MirrorRefusal::InVersioned.into());
     }
-    let (old, mut answer) = (row.state.clone(), None);
+    let (old, known_paths, mut answer) = (row.state.clone(), row.known_paths(), None);
     match (action, old.role) {
         (MirrorAction::Create(_), _) => {}
         (MirrorAction::Remove, _) => remove(tx, &row, bases)?,
@@ -132,6 +134,7 @@ pub(crate) fn run(
     }
     if !matches!(action, MirrorAction::Round { .. }) {
         displacement::remember(tx, end.root, &mut row.notes.paths)?;
+        guests::keep_granted_paths(tx, &mut row, known_paths)?;
         pairing::follow_role(tx, (end, &row.state), (action, old.role), wall_ms)?;
     }
     if matches!(action, MirrorAction::Create(new) if new.role == Target) {
@@ -209,6 +212,7 @@ fn create(tx: &mut Tx<'_>, end: MirrorEnd, new: &NewMirror, bases: Bases) -> Res
         swept: None,
         notes: MirrorNotes::default(),
         pending: PendingWork::default(),
+        granted_paths: BTreeSet::new(),
     })
 }
 

@@ -25,6 +25,16 @@ pub struct Mirror {
     /// The work that the current round has put off. It is set from feature level 6 on.
     #[serde(skip)]
     pub pending: PendingWork,
+    /// The paths that have left the notes, but at which grants wait for the directory. It is set from feature level 6 on.
+    #[serde(skip)]
+    pub granted_paths: BTreeSet<FsPath>,
+}
+
+impl Mirror {
+    /// Returns all paths of the directory that the end remembers.
+    pub(crate) fn known_paths(&self) -> Vec<FsPath> {
+        Vec::from_iter(self.notes.paths.iter().chain(&self.granted_paths).cloned())
+    }
 }
 
 /// An end is written in the first version that has all its fields.
@@ -33,8 +43,8 @@ impl Value for Mirror {
 
     fn encode(&self) -> Vec<u8> {
         match self.notes == MirrorNotes::default() {
-            _ if self.pending != PendingWork::default() => {
-                versioned(Self::VERSION, &(self, &self.notes, &self.pending))
+            _ if self.pending != PendingWork::default() || !self.granted_paths.is_empty() => {
+                versioned(Self::VERSION, &(self, &self.notes, &self.pending, &self.granted_paths))
             }
             true => versioned(1, self),
             false => versioned(2, &(self, &self.notes)),
@@ -43,9 +53,10 @@ impl Value for Mirror {
 
     fn decode(bytes: &[u8]) -> Result<Self, String> {
         match bytes.split_first() {
-            Some((3, rest)) => decode_postcard(rest).map(|(mirror, notes, pending)| Self {
+            Some((3, rest)) => decode_postcard(rest).map(|(mirror, notes, pending, granted_paths)| Self {
                 notes,
                 pending,
+                granted_paths,
                 ..mirror
             }),
             Some((2, rest)) => decode_postcard(rest).map(|(mirror, notes)| Self { notes, ..mirror }),

@@ -16,7 +16,7 @@ pub(super) fn all(golden: &mut Golden) {
         let cursor = Some(m::Cursor { path: path("/a"), offset: Some(7) });
         let round = Some(m::Round { kind, began: 300, cursor, is_applied: true, entries: 2, bytes: 3 });
         let state = m::MirrorState { name: "m".to_owned(), role, peer: peer(), max_lag_ms: 7, base: snapshot(), received: Some(snapshot()), offered: None, round, writer: 9 };
-        let row = Mirror { state, reserved: vec![1..2, 7..8], swept: Some((Ino(4), "a".to_owned())), notes: MirrorNotes::default(), pending: PendingWork::default() };
+        let row = Mirror { state, reserved: vec![1..2, 7..8], swept: Some((Ino(4), "a".to_owned())), notes: MirrorNotes::default(), pending: PendingWork::default(), granted_paths: [].into() };
         golden.row(&format!("mirror.{}", role.name()), &MirrorKey { root: end.root, id: end.id }, &row);
         let info = Box::new(m::MirrorInfo { cluster: CLUSTER, end, path: path("/a"), state: row.state });
         golden.reply(&format!("mirror.{}", role.name()), Ok(Outcome::Mirror(m::MirrorAnswer::End(info))));
@@ -63,10 +63,10 @@ pub(super) fn recovery(golden: &mut Golden) {
     let state = m::MirrorState { name: "m".to_owned(), role: m::MirrorRole::Source, peer, max_lag_ms: 7, base: snapshot(), received: None, offered: None, round: None, writer: 9 };
     let rescue = Rescue { harmed_until: Some(deadline), copies: Some((Ino(4), deadline)) };
     let notes = MirrorNotes { error: text(), are_both_writable: true, peer_displacement: moved(), paths: vec![path("/a")], allowed_key: text(), rescue };
-    let row = Mirror { state, reserved: Vec::new(), swept: None, notes, pending: PendingWork::default() };
+    let row = Mirror { state, reserved: Vec::new(), swept: None, notes, pending: PendingWork::default(), granted_paths: [].into() };
     golden.row("mirror.notes", &MirrorKey { root: end.root, id: end.id }, &row);
     let pending = PendingWork { closed: vec![ClosedInode { ino: Ino(4), depth: 2, mode: 0o755 }], raising: Some((Ino(5), 300)), overdrawn: [Ino(6)].into() };
-    golden.row("mirror.pending", &MirrorKey { root: end.root, id: end.id }, &Mirror { pending, ..row });
+    golden.row("mirror.pending", &MirrorKey { root: end.root, id: end.id }, &Mirror { pending, granted_paths: [path("/b")].into(), ..row });
     let task = RescueKey { root: end.root, revision: Revision(7), task: RescueTask::COPY, ino: Ino(4) };
     golden.row("mirror.rescue", &task, &RescueTask { after: "a".to_owned(), copy: Some((Ino(5), 300)) });
     golden.row("schedule.paths", &ScheduleKey(end.root), &Schedule { rules: Vec::new(), paths: vec![path("/a")] });

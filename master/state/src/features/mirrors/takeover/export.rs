@@ -55,7 +55,7 @@ pub fn page<'a>(
         received_quotas: received_quotas.collect(),
         takeover,
         path: lookup::parsed_path_of(rows, end.root)?.ok_or(Refusal::FileGone { file: end.root })?,
-        former_paths: mirror.notes.paths,
+        former_paths: mirror.known_paths(),
         at: Revision(snapshot.revision),
         allowed_key: mirror.notes.allowed_key,
         secrets,

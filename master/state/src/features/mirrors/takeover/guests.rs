@@ -98,6 +98,29 @@ pub(super) fn dormant(source: &Source<'_>, name: &str, item: Option<&Item>) -> R
     Ok((!grants.is_empty()).then_some(Item::DormantGrants(grants)))
 }
 
+/// Keeps those of the paths `before` that the notes of `end` have lost, as far as only they show a [`dormant`] grant.
+pub(in crate::features::mirrors) fn keep_granted_paths(
+    tx: &Tx<'_>,
+    end: &mut key::Mirror,
+    before: Vec<FsPath>,
+) -> Result<(), RowsError> {
+    let known = end.known_paths();
+    if !tx.is_upgraded() || before.iter().all(|path| known.contains(path)) {
+        return Ok(());
+    }
+    let all = key::scan_prefix::<KeyRestrictionKey>(tx.rows(), KeyRestrictionKey::ALL, usize::MAX)?;
+    let valid = all.into_iter().filter(|(_, own)| !own.is_revoked);
+    let grants = Vec::from_iter(valid.filter_map(|(_, own)| own.grants).flatten());
+    let is_needed = |former: &FsPath| {
+        grants.iter().any(|grant| {
+            let place = clip(former, &grant.path);
+            place.is_some() && end.notes.paths.iter().all(|root| clip(root, &grant.path) != place)
+        })
+    };
+    end.granted_paths = before.into_iter().filter(is_needed).collect();
+    Ok(())
+}
+
 /// Returns what the row `old` of the guest `name` must withhold once it has the item `new`, of which the part `current` applies.
 pub(super) fn withheld(
     rows: &dyn Rows,

@@ -61,7 +61,7 @@ pub(in crate::features::mirrors) fn run(
     takeover.had_round = takeover.has_settings(received);
     guests::follow_move(tx, &row, &mut takeover)?;
     people::revoke(tx, &takeover, &page)?;
-    let former_paths = tx.require(&ends::row_key(end))?.notes.paths;
+    let former_paths = tx.require(&ends::row_key(end))?.known_paths();
     let (mut places, mut dormant) = (existing(tx, &row, &page, has_people)?, BTreeMap::new());
     for ((kind, name), item) in &page.items {
         match item {

@@ -160,6 +160,34 @@ fn a_withdrawal_reaches_a_grant_that_has_stayed_at_the_former_path_of_the_source
     assert_eq!(rights, [None, Some(Right::Write)]);
 }
 
+#[test]
+fn a_withdrawal_outlasts_an_accepted_move_and_many_further_ones() {
+    for is_accepted in [true, false] {
+        let (mut home, mut away) = sites();
+        move_root(&mut home, "/m", "/n");
+        for name in ["ann", "ci"] {
+            home.machine.change_keys(grant(name, "/n/a", Right::Write));
+        }
+        home.run(rename("/n", "/m", false)).unwrap();
+        away.follow_with_items(&mut home, 1);
+        withdraw(&mut away, "ann", "/m/a");
+        if is_accepted {
+            home.act(MirrorAction::AcceptMove).unwrap();
+        } else {
+            for other in ["/n1", "/n2", "/n3", "/n4"] {
+                move_root(&mut home, "/m", other);
+                home.run(rename(other, "/m", false)).unwrap();
+            }
+        }
+        away.follow_with_items(&mut home, 1);
+        away.act(MirrorAction::Promote).unwrap();
+        home.return_from(&mut away);
+        home.run(rename("/m", "/n", false)).unwrap();
+        let rights = ["ann", "ci"].map(|name| home.right(&identity(name), "/n/a"));
+        assert_eq!(rights, [None, Some(Right::Write)]);
+    }
+}
+
 /// Moves the mirror's directory, and lets the end notice that.
 fn move_root(world: &mut World, from: &str, to: &str) {
     let (root, action) = (world.inode_at(from), MirrorAction::Promote);
