@@ -133,6 +133,29 @@ fn a_flag_of_one_write_decides_whether_it_appends() {
 }
 
 #[test]
+fn a_failed_direct_write_keeps_what_another_machine_has_added() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mounts = [(); 2].map(|()| Mount::start(&cluster, &["--cache", "1h"]));
+    let [mut one, mut other] = mounts.each_ref().map(Mount::program);
+    one.run("mkdir('q')");
+    let quota = ["quota", "set", "/q", "--bytes", "64KiB"];
+    cluster.operator().args(quota).run().ok();
+    for (call, errno) in [
+        ("pwritev(f, [mmap.mmap(-1, 1 << 17)], 0, RWF_APPEND)", "EDQUOT"),
+        ("pwrite(f, mmap.mmap(-1, 4096, prot=0), 8192)", "EFAULT"),
+    ] {
+        let path = format!("path = Path('q/{errno}')");
+        one.run(&format!("{path}; path.write_bytes(b'a'); f = open(path, O_RDWR | O_DIRECT); fstat(f)"));
+        other.run(&format!("{path}; g = open(path, O_WRONLY | O_APPEND); write(g, b'b'); close(g)"));
+        one.fails(call, errno);
+        other.run("assert path.read_bytes() == b'ab'");
+        one.run("ftruncate(f, 1)");
+        other.run("assert path.read_bytes() == b'a'");
+    }
+}
+
+#[test]
 fn writers_of_one_file_keep_each_others_bytes() {
     needs!();
     let cluster = Cluster::borrowed();

@@ -9,10 +9,12 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use gabion_client::buffered::ReadAhead;
 use nix::fcntl::OFlag;
+use nix::libc;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, RwLock};
 
@@ -48,6 +50,8 @@ pub(crate) struct Handle {
     /// Shared while an edit is on its way to the file.
     editing: RwLock<()>,
     write_flags: Mutex<WriteFlags>,
+    /// Whether its last write with `O_DIRECT` has failed, and no truncation has followed.
+    has_failed_directly: AtomicBool,
     read_ahead: ReadAhead,
     /// The room under the file's quotas. Each handle has its own, so that a program sees all that was stored before its `open`.
     pub(crate) quota: Room,
@@ -117,6 +121,7 @@ impl Handle {
             }),
             editing: RwLock::default(),
             write_flags: Mutex::default(),
+            has_failed_directly: AtomicBool::new(false),
             read_ahead: ReadAhead::default(),
             quota: Room::default(),
         }
@@ -213,6 +218,29 @@ impl Handle {
         }
         let call = Box::pin(SystemCall::of(thread)).await;
         self.write_flags.lock().is_append(call.as_ref(), is_default)
+    }
+
+    /// Records the outcome of a write whose descriptor has `flags`.
+    pub(crate) fn note_write(&self, flags: OFlag, has_failed: bool) {
+        if flags.contains(OFlag::O_DIRECT) {
+            self.has_failed_directly.store(has_failed, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns whether a truncation comes from the kernel, and not from the program of `thread`. If a write with `O_DIRECT` fails to
+    /// extend a file, the kernel cuts it to the length that this machine knows, which would remove what others have added. The request
+    /// is the same as that of `ftruncate`.
+    pub(crate) async fn is_rollback(&self, thread: Option<u32>) -> bool {
+        let has_failed = self.has_failed_directly.swap(false, Ordering::Relaxed);
+        if !has_failed && !self.flags.contains(OFlag::O_DIRECT) {
+            return false;
+        }
+        match Box::pin(SystemCall::of(thread)).await.map(|call| call.number) {
+            Some(libc::SYS_ftruncate) => false,
+            // A write can also fail before it reaches the mount.
+            Some(libc::SYS_write | libc::SYS_writev | libc::SYS_pwrite64 | libc::SYS_pwritev | libc::SYS_pwritev2) => true,
+            _ => has_failed,
+        }
     }
 
     /// Returns the next offset of data, or else of a hole, among the bytes that are stored.

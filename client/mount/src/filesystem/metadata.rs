@@ -159,6 +159,9 @@ impl Filesystem {
                 Some(number) => self.handles.get(number)?,
                 None => self.handle(node, OFlag::O_WRONLY, caller).await?.into(),
             });
+            if handle.is_rollback(caller.thread).await {
+                return Err(Errno::EIO);
+            }
             let options = EditOptions {
                 drops_privileges,
                 ..EditOptions::default()

@@ -340,7 +340,9 @@ impl AsyncFilesystem for Requests {
             } else {
                 Edit::Write { offset, bytes }
             };
-            match killable(request, self.fs.edit(&handle, edit, options, caller(request)).boxed()).await {
+            let edited = killable(request, self.fs.edit(&handle, edit, options, caller(request)).boxed()).await;
+            handle.note_write(flags, edited.is_err() && written == 0);
+            match edited {
                 Ok(()) => written += length,
                 // The kernel would ignore a short count for pages that it writes back.
                 Err(_) if written > 0 && !how.contains(WriteFlags::FUSE_WRITE_CACHE) => break,
