@@ -146,8 +146,12 @@ fn a_failed_direct_write_keeps_what_another_machine_has_added() {
         ("pwrite(f, mmap.mmap(-1, 4096, prot=0), 8192)", "EFAULT"),
     ] {
         let path = format!("path = Path('q/{errno}')");
-        one.run(&format!("{path}; path.write_bytes(b'a'); f = open(path, O_RDWR | O_DIRECT); fstat(f)"));
-        other.run(&format!("{path}; g = open(path, O_WRONLY | O_APPEND); write(g, b'b'); close(g)"));
+        one.run(&format!(
+            "{path}; path.write_bytes(b'a'); f = open(path, O_RDWR | O_DIRECT); fstat(f)"
+        ));
+        other.run(&format!(
+            "{path}; g = open(path, O_WRONLY | O_APPEND); write(g, b'b'); close(g)"
+        ));
         one.fails(call, errno);
         other.run("assert path.read_bytes() == b'ab'");
         one.run("ftruncate(f, 1)");

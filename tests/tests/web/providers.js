@@ -89,6 +89,8 @@ main(async () => {
       "a lost reply": [503, { intercept: () => [504, {}] }],
       "a crash": [503, { intercept: async () => void (await consoles[1].kill()) }],
       "an expiry at Entra ID": [200, { failure: [400, { error: "invalid_grant", error_codes: [70043] }] }],
+      "a demand for a second factor at Entra ID": [200, { failure: [400, { error: "invalid_grant", error_codes: [50076] }] }],
+      "an expiry of the second factor at Entra ID": [200, { failure: [400, { error: "invalid_grant", error_codes: [50078] }] }],
       "an expiry at Dex": [503, { failure: [400, { error: "invalid_request" }] }],
     };
     const status = async () => (await fetch(origin + link)).status;
@@ -127,6 +129,17 @@ main(async () => {
     assert.deepEqual(await reads(dan), [200, 200]);
     await gabion("admin", "key", "revoke", "web/dan@example.net", "--role", "client", "--apply");
     assert.deepEqual(await reads(dan), [303, 303]);
+  });
+
+  // In the last second of its session, Keycloak describes a token like one that never expires. Its end is still no refusal.
+  await withConsoles("keycloak", { cy: account("cy", { lacksOfflineRole: true }) }, ["--recheck", "0s"], async (provider) => {
+    provider.lifetime = { refresh_expires_in: 2 };
+    const cy = await signIn("cy");
+    const link = await share(cy);
+    provider.lifetime = { refresh_expires_in: 0 };
+    assert.deepEqual(await onBoth(fetch, link), [200, 200]);
+    provider.failure = [400, { error: "invalid_grant" }];
+    assert.deepEqual([await reads(cy), await onBoth(fetch, link)].flat(), [303, 303, 200, 200]);
   });
 
   // An ordinary token of Keycloak is renewed before it idles out, although no request arrives and no recheck is due.

@@ -26,7 +26,7 @@ const HABITS = {
   },
 };
 
-/** Starts a provider with the habits of `kind`. A test may change `accounts`, which are keyed by subject, and set `failure`.
+/** Starts a provider with the habits of `kind`. A test may change `accounts`, which are keyed by subject, and set `failure` and `lifetime`.
  * `intercept` runs when a token has been used, and may replace the reply. */
 async function startStandIn(kind, accounts) {
   const [habits, { publicKey, privateKey }] = [HABITS[kind], generateKeyPairSync("rsa", { modulusLength: 2048 })];
@@ -48,7 +48,7 @@ async function startStandIn(kind, accounts) {
     const signed = `${encoded({ alg: "RS256", kid: "1" })}.${encoded(claims)}`;
     const id_token = `${signed}.${sign("sha256", Buffer.from(signed), privateKey).toString("base64url")}`;
     const refresh = habits.refresh(isOffline);
-    return [200, { token_type: "Bearer", access_token: subject, id_token, ...(refresh && { ...refresh, refresh_token: remember({ subject, scope }) }) }];
+    return [200, { token_type: "Bearer", access_token: subject, id_token, ...(refresh && { ...refresh, ...provider.lifetime, refresh_token: remember({ subject, scope }) }) }];
   }
 
   async function answer(request) {

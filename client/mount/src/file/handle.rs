@@ -238,7 +238,9 @@ impl Handle {
         match Box::pin(SystemCall::of(thread)).await.map(|call| call.number) {
             Some(libc::SYS_ftruncate) => false,
             // A write can also fail before it reaches the mount.
-            Some(libc::SYS_write | libc::SYS_writev | libc::SYS_pwrite64 | libc::SYS_pwritev | libc::SYS_pwritev2) => true,
+            Some(libc::SYS_write | libc::SYS_writev | libc::SYS_pwrite64 | libc::SYS_pwritev | libc::SYS_pwritev2) => {
+                true
+            }
             _ => has_failed,
         }
     }

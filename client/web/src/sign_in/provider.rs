@@ -37,8 +37,11 @@ const DESCRIPTION_TIME: Duration = Duration::from_secs(60);
 /// A token that expires within this many milliseconds counts as expired, because providers round the time.
 const EXPIRY_MARGIN_MS: i64 = 2000;
 const OFFLINE: &str = "offline_access";
-/// The numbers with which Entra ID says that a token has merely expired, for example because a policy demands frequent sign-ins.
-const EXPIRY_CODES: [i64; 3] = [70_008, 70_043, 700_082];
+/// The numbers with which Entra ID merely asks for a new sign-in, because a token or a password has expired, or a policy demands a
+/// second factor or another check.
+const EXPIRY_CODES: [i64; 10] = [
+    50_055, 50_072, 50_074, 50_076, 50_078, 50_079, 50_158, 70_008, 70_043, 700_082,
+];
 
 type Registered =
     CoreClient<EndpointSet, EndpointNotSet, EndpointNotSet, EndpointNotSet, EndpointMaybeSet, EndpointMaybeSet>;
@@ -352,10 +355,11 @@ impl Provider {
         );
         let request = client.exchange_refresh_token(&token).map_err(|error| refused(&error))?;
         let exchange = Exchange::new(&self.http);
-        let tokens = match Box::pin(request.request_async(&exchange)).await {
+        let answered = Box::pin(request.request_async(&exchange)).await;
+        let has_expired = old.expires_ms.is_some_and(|ms| ms <= wall_ms() + EXPIRY_MARGIN_MS);
+        let tokens = match answered {
             Ok(tokens) => tokens,
             Err(error) => {
-                let has_expired = old.expires_ms.is_some_and(|ms| ms <= wall_ms() + EXPIRY_MARGIN_MS);
                 let code = exchange.error();
                 old.may_be_spent |= code.is_empty();
                 return match code.as_str() {
@@ -373,6 +377,10 @@ impl Provider {
         };
         old.may_be_spent = false;
         if let Some(new) = exchange.renewal(&tokens) {
+            // Keycloak also sends 0 in the last second of a session. The end of that token would later look like a refusal.
+            if has_expired && new.expires_ms.is_none() {
+                return Ok(Answer::Unknown);
+            }
             *old = new;
         }
         let claims = self.verified_claims(&client, &tokens, None)?;
