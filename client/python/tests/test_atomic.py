@@ -167,6 +167,69 @@ def test_every_task_that_writes_can_fail_the_file(fs, path, opener, run, monkeyp
     assert fs.read_text(path) == "good"
 
 
+async def open_in_thread(opener):
+    file = await asyncio.to_thread(opener)
+    await asyncio.to_thread(file.write, b"half")
+    raise MemoryError
+
+
+async def start_in_task(opener):
+    async def start():
+        (file := opener()).write(b"half")
+        return file
+
+    _file = await asyncio.create_task(start())
+    raise MemoryError
+
+
+async def start_in_pool(opener):
+    with ThreadPoolExecutor(1) as pool:
+        _file = pool.submit(opener).result()
+    raise MemoryError
+
+
+async def lend_to_task(opener):
+    async def write(file):
+        try:
+            await asyncio.to_thread(lambda: file.write(b"half"))
+            raise MemoryError
+        except MemoryError:
+            return
+
+    await asyncio.create_task(write(opener()))
+
+
+@pytest.mark.parametrize("job", [open_in_thread, start_in_task, start_in_pool, lend_to_task])
+@pytest.mark.parametrize("wrap", [lambda file: file, io.BufferedWriter], ids=["plain", "wrapped"])
+def test_an_unclosed_file_with_an_unknown_owner_replaces_nothing(fs, path, losses, job, wrap):
+    async def main():
+        await asyncio.gather(job(lambda: wrap(fs.open(path, "wb"))), return_exceptions=True)
+
+    with pytest.warns(gabionfs.DiscardedFileWarning, match="never closed"):
+        asyncio.run(main())
+        gc.collect()
+    assert fs.read_text(path) == "good"
+
+
+def test_a_file_that_changes_hands_is_stored_if_it_is_closed_or_replaces_nothing(fs, path):
+    with ThreadPoolExecutor(1) as pool:
+        file = pool.submit(fs.open, path, "w").result()
+        pool.submit(file.write, "closed").result()
+        pool.submit(file.close).result()
+        assert fs.read_text(path) == "closed"
+        fs.remove(path)
+        file = pool.submit(fs.open, path, "w").result()
+        pool.submit(file.write, "dropped").result()
+    del file
+    assert fs.read_text(path) == "dropped"
+
+
+def test_a_job_of_a_pool_can_drop_its_own_file(fs, path):
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(lambda: fs.open(path, "w").write("new")).result()
+    assert fs.read_text(path) == "new"
+
+
 def test_endless_recursion_discards_an_unclosed_file(fs, path, monkeypatch):
     monkeypatch.setattr(gabionfs._exit.program(), "_losses", {})
 

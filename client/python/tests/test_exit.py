@@ -269,3 +269,15 @@ file = start("theirs", io.BufferedWriter, b"ours")
 subprocess.run([sys.executable, "-c", f"import gabionfs; gabionfs.connect().write_text('{root}/theirs', 'new')"])
 """
     assert run_job(script + ending, 1)[0] == {"theirs": "new"}
+
+
+@pytest.mark.parametrize("ending", ["pass", "sys.exit()"])
+def test_a_file_that_has_outlived_its_thread_replaces_nothing_at_exit(run_job, ending):
+    script = """
+fs.write_text(root + "/taken", "good")
+os.files = []
+threading.Thread(target=os.files.extend, args=[map(start, ["taken", "free"])]).start()
+"""
+    stored, errors = run_job(script + ending, 1)
+    assert stored["taken"] == "good" and "has left the task or thread" in errors
+    assert stored["free"] == "new"

@@ -1,5 +1,7 @@
 """Real data libraries read and write through the fsspec file system."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 import duckdb
 import fsspec
 import numpy as np
@@ -70,6 +72,14 @@ def test_duckdb_exports_a_database_whose_files_it_never_closes(spec, root):
             db.register_filesystem(spec)
             db.execute(f"{statement} DATABASE 'gabion://{root}/db'")
             assert db.sql("FROM t").fetchall() == [(7,)]
+
+
+def test_duckdb_replaces_an_export_from_a_pool(fs, spec, root):
+    with duckdb.connect(config={"autoinstall_known_extensions": False}) as db, ThreadPoolExecutor(1) as pool:
+        db.register_filesystem(spec)
+        for table in ["earlier", "later"]:
+            pool.submit(db.execute, f"CREATE TABLE {table} AS SELECT 7; EXPORT DATABASE 'gabion://{root}'").result()
+            assert table in fs.read_text(f"{root}/schema.sql") and table in fs.read_text(f"{root}/load.sql")
 
 
 @pytest.mark.parametrize("kind", ["parquet", "csv"])

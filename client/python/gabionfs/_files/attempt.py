@@ -4,8 +4,10 @@ import itertools
 import posixpath
 import weakref
 
+from .._errors import Error
 from .._exit import program
 from .._settings import Connector
+from .._waiting import wait
 
 
 class _Target:
@@ -22,6 +24,7 @@ class Attempt:
 
     def __init__(self, connector: Connector, path: str) -> None:
         self.key = frozenset(connector.settings.masters or ()), posixpath.normpath(path.lstrip("/"))
+        self._connector, self._path = connector, path
         self._target = _targets.setdefault(self.key, _Target())
         self._number = next(_numbers)
         self._version_before = self._target.version
@@ -29,6 +32,13 @@ class Attempt:
 
     def is_superseded(self) -> bool:
         return self._target.newest_success > self._number
+
+    def may_replace(self) -> bool:
+        try:
+            wait(self._connector.connection().names().stat(self._path, True), self._path)
+        except Error as error:
+            return not isinstance(error, FileNotFoundError)
+        return True
 
     def predecessor(self) -> str | None:
         """Return the version that another file of this process has published since this attempt began.

@@ -27,6 +27,7 @@ from .guard import (
 
 _log = logging.getLogger("gabionfs")
 _numbers = itertools.count()
+_UNKNOWN_OWNER = "the file was never closed, and has left the task or thread that opened it"
 
 
 class Ending(NamedTuple):
@@ -287,7 +288,7 @@ class Output:
             self._was_abandoned = self._has_unsaved_data()
             await self.discard()
         if warning and is_intact and self._was_abandoned:
-            if is_loss or is_in_doubt or hides_loss(cause):
+            if is_loss or is_in_doubt or warning == _UNKNOWN_OWNER or hides_loss(cause):
                 self._note_loss(warning)
             self.guard.warn(warning)
 
@@ -314,6 +315,8 @@ class Output:
             return "the file was never closed, and an exception has occurred"
         if self.attempt and self.attempt.is_superseded():
             return "the file was never closed, and a newer one has been written"
+        if self.guard.witness.has_lost_track() and (self.attempt is None or self.attempt.may_replace()):
+            return _UNKNOWN_OWNER
         return None
 
     def collect(self, propagating: BaseException | None = None) -> None:

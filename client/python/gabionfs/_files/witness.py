@@ -9,6 +9,8 @@ needs a trace function, which slows the thread down and is removed as soon as no
 Debuggers and coverage tools use the same hooks. Their functions are wrapped, and still get all their events.
 """
 
+import asyncio
+import contextlib
 import dis
 import functools
 import os
@@ -41,6 +43,20 @@ def _is_script(frame: FrameType) -> bool:
     return code.co_name == "<module>" and code.co_filename == vars(sys.modules["__main__"]).get("__file__")
 
 
+def _job() -> object:
+    """Identify the running task, job of a pool, or thread. The result is `None` in a main program or a native thread."""
+    with contextlib.suppress(RuntimeError):
+        if task := asyncio.current_task():
+            return weakref.ref(task)
+    for frame in _stack(sys._getframe()):
+        if frame.f_globals.get("__name__") == "multiprocessing.process":
+            break
+        if package(frame) in _SCHEDULERS or package(frame) == "threading":
+            # The scheduler leaves this instruction when the job has ended and freed its variables.
+            return _Observer.of(frame), frame.f_lasti
+    return None
+
+
 class Witness:
     """Knows whether an exception has reached the writer of one file since its last write."""
 
@@ -51,6 +67,8 @@ class Witness:
         self._has_function_failed = False
         self._is_resumed = False
         self.is_active = False
+        self._opener: object = None
+        self._is_shared = False
         self._threads: dict[int, _Tracing | None] = {}
 
     def start(self) -> None:
@@ -61,12 +79,14 @@ class Witness:
                 break
             entry = frame.f_code.co_name
         self.is_active = entry not in ("__enter__", "__aenter__")
+        self._opener = _job()
         self.follow()
 
     def follow(self) -> None:
         """Observe the callers too if the file has been handed to another thread or task."""
         if not self.is_active or (threading.get_ident() in self._threads and not self._is_in_new_task()):
             return
+        self._is_shared |= _job() != self._opener
         self._threads.setdefault(threading.get_ident())
         frames = [frame for frame in _stack(sys._getframe(1)) if package(frame) not in ("fsspec", "gabionfs")]
         # The outer frames of a pool or an event loop catch exceptions that concern no task.
@@ -98,6 +118,10 @@ class Witness:
 
     def has_seen_exception(self) -> bool:
         return self.is_alarmed or any(tracing and tracing.was_cut_off() for tracing in self._threads.copy().values())
+
+    def has_lost_track(self) -> bool:
+        """Return whether the file has left the job that opened it. Its owner may then have failed unobserved."""
+        return self._is_shared or (self._opener is not None and self._opener != _job())
 
     def is_in_doubt(self) -> bool:
         """Return whether the program may consider the file complete, because it has outlasted the exception."""
