@@ -34,6 +34,7 @@ mod programs;
 mod removed_files;
 mod restarts;
 mod restic;
+mod restored_links;
 mod restores;
 mod sharing;
 mod top;

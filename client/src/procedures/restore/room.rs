@@ -53,17 +53,67 @@ pub(super) async fn check(of: &Comparison<'_>, steps: &[Step]) -> Result<(), Err
     let rough = Effects::collect(of, steps, false).await?;
     let mut tight = quotas(of, steps, &rough).await?;
     tight.retain(|quota| quota.replay(of, &rough, Some(BTreeMap::new())).is_err());
-    if tight.is_empty() {
-        return Ok(());
+    if !tight.is_empty() {
+        let exact = Effects::collect(of, steps, true).await?;
+        for quota in &tight {
+            // The search for names lists the whole tree of the quota, so it waits until nothing else can decide.
+            quota.replay(of, &exact, None)?;
+            let names = quota.count_names(of, &exact).await?;
+            quota.replay(of, &exact, Some(names))?;
+        }
     }
-    let exact = Effects::collect(of, steps, true).await?;
-    for quota in &tight {
-        // The search for names lists the whole tree of the quota, so it waits until nothing else can decide.
-        quota.replay(of, &exact, None)?;
-        let names = quota.count_names(of, &exact).await?;
-        quota.replay(of, &exact, Some(names))?;
+    check_other_names(of, steps).await
+}
+
+/// Refuses steps that make files outgrow a quota above their other names. The masters tell only how much room a file has, so this
+/// assumes that its tightest quota also contains the files that have no more room.
+async fn check_other_names(of: &Comparison<'_>, steps: &[Step]) -> Result<(), Error> {
+    let mut growing = BTreeMap::new();
+    for step in steps.iter().filter(|step| step.act == Act::Copy && refills(of, step)) {
+        if let (Some(present), Some(wanted)) = (step.present.as_deref(), step.wanted.as_deref())
+            && wanted.entry.length > present.entry.length
+        {
+            let growth = wanted.entry.length - present.entry.length;
+            growing.insert(present.entry.ino, (step.path.clone(), growth));
+        }
+    }
+    let mut searches = Vec::new();
+    for (file, (path, _)) in &growing {
+        searches.push(room_elsewhere(of, *file, existing_parent(of, path)));
+    }
+    let rooms = all(searches).await?;
+    let mut limited = Vec::<(u64, u64, FsPath)>::new();
+    for (room, (path, growth)) in rooms.into_iter().zip(growing.into_values()) {
+        limited.extend(room.map(|room| (room, growth, path)));
+    }
+    limited.sort_by_key(|(room, ..)| *room);
+    let mut needed = 0_u64;
+    for (room, growth, path) in limited {
+        needed = needed.saturating_add(growth);
+        if needed > room {
+            let message = format!(
+                "cannot restore {}: the quota above a hard link of {path} has room for {room} bytes, but {needed} are needed",
+                of.target
+            );
+            let help = "free some space there, raise the quota, restore single files, or use --to PATH";
+            return Err(Error::refused(ErrorCode::QuotaExceeded, message, help));
+        }
     }
     Ok(())
+}
+
+/// Returns by how many bytes `file` may grow, if that is less than the quotas above `directory` allow.
+async fn room_elsewhere(of: &Comparison<'_>, file: Ino, directory: Ino) -> Result<Option<u64>, Error> {
+    let here = known(of.client.at(directory).growth_left().await)?.unwrap_or(u64::MAX);
+    Ok(known(of.client.at(file).growth_left().await)?.filter(|room| *room < here))
+}
+
+/// Returns whether the copy that `step` makes goes into the present file, so that all names of that get the old content.
+fn refills(of: &Comparison<'_>, step: &Step) -> bool {
+    step.present.as_deref().is_some_and(|present| {
+        let is_own = matches!(&step.origin, Origin::Trash(_, Some(original)) if original.ino == present.entry.ino);
+        links(present) > 1 && (of.keeps_inode || is_own)
+    })
 }
 
 /// Returns the nearest directory above `path` that exists now.
@@ -252,13 +302,10 @@ impl<'a> Effects<'a> {
             (None, Origin::Trash(_, None)) if self.is_linked(wanted) => existing(wanted),
             _ => linked_file(of, step).map_or(new, existing),
         };
-        let mut is_refilled = false;
+        let is_refilled = refills(of, step);
         if let Some(present) = step.present.as_deref() {
             let entries = [(path.clone(), present.clone())];
-            let is_own = matches!(&step.origin, Origin::Trash(_, Some(original)) if original.ino == present.entry.ino);
-            is_refilled = links(present) > 1 && (of.keeps_inode || is_own);
             if is_refilled {
-                // All names of the file get the old content.
                 let loss = self.effect(path, false, [present.entry.length, 1]);
                 self.list.push(loss);
                 file = existing(present);
