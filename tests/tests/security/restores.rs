@@ -43,6 +43,16 @@ fn a_team_restores_its_directory_once_it_has_the_history() {
 }
 
 #[test]
+fn a_dry_run_refuses_to_take_from_the_trash_of_a_directory_that_the_key_only_reads() {
+    let cluster = Cluster::plan().masters(1).start();
+    let (ann, _) = two_teams(&cluster);
+    operate(&cluster, "rm /shared/notes");
+    ann.may_not(&cluster, "trash restore -n /shared/notes --to /teams/a/notes");
+    operate(&cluster, "admin key grant ann /shared --write --apply");
+    ann.may(&cluster, "trash restore /shared/notes --to /teams/a/notes");
+}
+
+#[test]
 fn a_team_verifies_its_part_of_the_snapshots_above_it() {
     let cluster = Cluster::plan().masters(1).start();
     let (ann, _) = two_teams(&cluster);

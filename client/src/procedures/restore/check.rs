@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_protocol::permissions::{Account, Permissions, READ, SEARCH, WRITE};
 
-use super::comparison::{Comparison, Origin, above, links};
+use super::comparison::{Comparison, Origin, above, links, rebase};
 use super::narrowing::imposed;
 use super::{Act, Step, room};
 use crate::{Error, ErrorCode, FsPath, Ino, Metadata, Right, SnapshotInfo};
@@ -13,18 +13,7 @@ pub(super) async fn run(of: &Comparison<'_>, steps: &[Step]) -> Result<(), Error
     if let Some(account) = &of.options.account {
         check_account(of, steps, account)?;
     }
-    let is_allowed = |step: &&Step| match step.act {
-        Act::Change | Act::Finish => of.rights.allows(Right::Write, &step.path),
-        _ => of.rights.allows_name(&step.path),
-    };
-    if let Some(Step { path, .. }) = steps.iter().find(|step| !is_allowed(step)) {
-        let message = format!("cannot restore {path}: the key `{}` may not write there", of.rights.key);
-        return Err(Error::refused(
-            ErrorCode::WrongRole,
-            message,
-            "list the key's rights with `gabion whoami`",
-        ));
-    }
+    check_rights(of, steps)?;
     let displaced = Vec::from_iter(steps.iter().filter_map(|step| match step.act {
         Act::Remove | Act::Copy => Some((&step.path, step.present.as_deref()?)),
         _ => None,
@@ -81,6 +70,34 @@ pub(super) async fn run(of: &Comparison<'_>, steps: &[Step]) -> Result<(), Error
         ));
     }
     Box::pin(room::check(of, steps)).await
+}
+
+/// Refuses what the key may not do. An entry leaves the trash only for a key that may write where it was removed.
+fn check_rights(of: &Comparison<'_>, steps: &[Step]) -> Result<(), Error> {
+    let deny = |path: &FsPath| {
+        let message = format!("cannot restore {path}: the key `{}` may not write there", of.rights.key);
+        let help = "list the key's rights with `gabion whoami`";
+        Err(Error::refused(ErrorCode::WrongRole, message, help))
+    };
+    for step in steps {
+        let (path, is_update) = (&step.path, matches!(step.act, Act::Change | Act::Finish));
+        let is_allowed = match is_update {
+            true => of.rights.allows(Right::Write, path),
+            false => of.rights.allows_name(path),
+        };
+        if !is_allowed {
+            return deny(path);
+        }
+        if matches!(step.act, Act::Make | Act::Copy)
+            && matches!(step.origin, Origin::Trash(..))
+            && of.target.holds(path)
+            && let Ok(former) = rebase(path, &of.target, &of.source)
+            && !of.rights.allows_name(&former)
+        {
+            return deny(&former);
+        }
+    }
+    Ok(())
 }
 
 /// Refuses what `account` could not do by hand in a mount. The check goes from the top down, so it names only what they can see.
