@@ -18,6 +18,9 @@ use crate::store::reply::{Outcome, VersionRefusal};
 use crate::store::rows::RowsError;
 use crate::store::tx::{ApplyError, Tx, if_allowed};
 
+/// The most versions of a path that a deletion searches for a file below those of symlinks and special files.
+const PASSED_VERSIONS_MAX: usize = 256;
+
 /// Returns the file with which the precondition of `action` at `path` is compared.
 pub(crate) fn subject(tx: &Tx<'_>, path: &FsPath, action: VersionAction) -> Result<Option<Ino>, RowsError> {
     let found = match action {
@@ -106,13 +109,35 @@ fn delete(tx: &mut Tx<'_>, slot: &Slot, found: &Found, bypass_governance: bool) 
     retention::check_unlocked(tx, slot, &found.version, bypass_governance)?;
     archive::delete(tx, slot, found)?;
     match slot::find(tx.rows(), &slot.path, None)? {
-        Some(newest) if !newest.version.is_old || newest.version.is_marker => Ok(()),
-        // A client that deletes a file's versions may not see this one, and could not remove it again.
-        Some(newest) if newest.is_hidden && !found.is_hidden => {
+        Some(newest) if newest.is_hidden && !found.is_hidden => delete_among_hidden(tx, slot, found, &newest),
+        Some(newest) if newest.version.is_old && !newest.version.is_marker => {
+            archive::make_current(tx, slot, &newest, newest.version.number)
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Finishes the deletion of a version that S3 sees, at a path whose `newest` version it does not see.
+fn delete_among_hidden(tx: &mut Tx<'_>, slot: &Slot, deleted: &Found, newest: &Found) -> Result<(), ApplyError> {
+    let old = slot.old_versions(tx.rows(), PASSED_VERSIONS_MAX)?;
+    let (hidden, rest) = old.split_at(old.iter().take_while(|found| found.is_hidden).count());
+    let is_uncovered = |file: &&Found| !file.version.is_marker && file.version.number < deleted.version.number;
+    match rest.first().filter(is_uncovered) {
+        Some(_) if !newest.version.is_old => Err(VersionRefusal::PathTaken.into()),
+        // There may be no free number below the null version.
+        Some(file) if file.version.is_null() => archive::make_current(tx, slot, file, newest.version.number + 1),
+        Some(file) => {
+            let mut above = file.version.number;
+            for found in hidden {
+                above = archive::move_below(tx, slot, found, above)?;
+            }
+            archive::make_current(tx, slot, file, file.version.number)
+        }
+        // The client could not remove a symlink again that has become current.
+        None if newest.version.is_old && !newest.version.is_marker => {
             tx.command.purpose = Purpose::Removal;
             succession::keep_hidden_old(tx, slot)
         }
-        Some(newest) => archive::make_current(tx, slot, &newest),
         None => Ok(()),
     }
 }

@@ -221,16 +221,24 @@ impl Slot {
 
     /// Returns the newest version in the archive.
     pub(crate) fn newest_old(&self, rows: &dyn Rows) -> Result<Option<Found>, RowsError> {
+        Ok(self.old_versions(rows, 1)?.pop())
+    }
+
+    /// Returns at most `limit` versions in the archive, the newest first.
+    pub(crate) fn old_versions(&self, rows: &dyn Rows, limit: usize) -> Result<Vec<Found>, RowsError> {
         let (above, name) = match self.key().rsplit_once('/').unwrap_or_else(|| ("", self.key())) {
             (_, name) if self.allows_long_names && name.len() > SHORT_NAME_BYTES_MAX => (self.key(), ""),
             split => split,
         };
         let Some(directory) = self.in_archive(rows, above)? else {
-            return Ok(None);
+            return Ok(Vec::new());
         };
         let prefix = DentryKey::new(directory, &format!("{name}{VERSION_SEPARATOR}")).encode();
-        let first = key::scan_prefix::<DentryKey>(rows, &prefix, 1)?.pop();
-        read(rows, first.map(|(_, dentry)| dentry.ino), None)
+        let mut versions = Vec::new();
+        for (_, dentry) in key::scan_prefix::<DentryKey>(rows, &prefix, limit)? {
+            versions.extend(read(rows, Some(dentry.ino), None)?);
+        }
+        Ok(versions)
     }
 
     /// Returns the number of the null version if that is in the archive. Otherwise the result belongs to no old null version.

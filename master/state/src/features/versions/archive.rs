@@ -181,13 +181,34 @@ pub(super) fn displace(tx: &mut Tx<'_>, slot: &Slot, found: &Found) -> Result<()
     Ok(audit::record(tx, AuditAction::Trash, (path, None), weight)?)
 }
 
-/// Moves an old version back to the path of `slot`.
-pub(crate) fn make_current(tx: &mut Tx<'_>, slot: &Slot, found: &Found) -> Result<(), ApplyError> {
+/// Moves an old version back to the path of `slot`, under this `number`. Only the null version keeps its id with a new one.
+pub(crate) fn make_current(tx: &mut Tx<'_>, slot: &Slot, found: &Found, number: u64) -> Result<(), ApplyError> {
     super::directories::recreate_above(tx, slot, found.version.created_ms)?;
     let (mut inode, _) = take(tx, slot, &slot.archive_path(found.version.number)?, found)?;
     inode.set_version(Version {
+        number,
+        null_number: if found.version.is_null() {
+            number
+        } else {
+            found.version.null_number
+        },
         is_old: false,
         ..found.version
     });
     place(tx, &slot.path, found.ino, inode)
+}
+
+/// Moves the old version `found` to the highest free number below `above`, and returns that number.
+pub(crate) fn move_below(tx: &mut Tx<'_>, slot: &Slot, found: &Found, above: u64) -> Result<u64, ApplyError> {
+    let mut number = above.saturating_sub(1);
+    while number > 0 && (number == found.version.null_number || slot.old(tx.rows(), number)?.is_some()) {
+        number -= 1;
+    }
+    let (mut inode, _) = take(tx, slot, &slot.archive_path(found.version.number)?, found)?;
+    inode.set_version(Version {
+        number,
+        ..found.version
+    });
+    place(tx, &slot.archive_path(number)?, found.ino, inode)?;
+    Ok(number)
 }

@@ -306,6 +306,33 @@ fn deleting_the_versions_of_a_file_brings_back_no_symlink() {
 }
 
 #[test]
+fn deleting_a_marker_brings_back_a_file_from_below_the_versions_of_a_symlink() {
+    for is_null in [false, true] {
+        let mut world = World::upgraded();
+        if is_null {
+            world.change("/v", VersionChange::Suspend).unwrap();
+        }
+        world.put("/v/a", b"1").unwrap();
+        world.change("/v", VersionChange::Enable).unwrap();
+        world.symlink("/v/a", "old");
+        let [(_, marker), (_, file)] = <[_; 2]>::try_from(world.ids()).unwrap();
+        assert_eq!(world.delete("/v/a", marker, false).unwrap_err(), ErrorCode::Conflict);
+        world.act("/v/a", EditAction::MoveToTrash).unwrap();
+        world.delete("/v/a", marker, false).unwrap();
+        world.machine.check();
+        let id = if is_null { VersionId::Null } else { file };
+        assert_eq!(world.stored_at("/v/a", id), path("/v/a"));
+        let version = |text: Option<&str>, is_symlink| ("a".to_owned(), text.map(str::to_owned), is_symlink);
+        let expected = [
+            version(Some("1"), false),
+            version(None, true),
+            version(Some("old"), true),
+        ];
+        assert_eq!(world.described(AttributeFilter::None.and_symlinks(), 9), expected);
+    }
+}
+
+#[test]
 fn symlinks_and_their_versions_make_no_common_prefix() {
     let mut world = World::upgraded();
     for at in ["/v/gone/below/link", "/v/live/link", "/v/mixed/a/link"] {
