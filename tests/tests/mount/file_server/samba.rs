@@ -28,6 +28,9 @@ fn users_share_a_directory_and_find_previous_versions() {
         smb ann "get @GMT-2027.01.31-14.00.00/lab/plans/f $L/old"; [ $(cat $L/old) = first ]
         chmod 600 lab/plans/f; fails NT_STATUS_ACCESS_DENIED smb bob "get @GMT-2027.01.31-14.00.00/lab/plans/f $L/stolen"
         smb ann "get @GMT-2027.01.31-14.00.00/lab/plans/f $L/own"
+        echo private > lab/plans/g; chmod 600 lab/plans/g; gabion snapshot create /@auto-2027-01-31-1500-UTC
+        chmod 660 lab/plans/g; smb bob "get lab/plans/g $L/opened"
+        fails NT_STATUS_ACCESS_DENIED smb bob "get @GMT-2027.01.31-15.00.00/lab/plans/g $L/stolen"
         smb ann 'cd lab; du' | grep '20480 blocks of size 1024'
     "#;
     on_machine(&Mount::start(&cluster, &["--allow-other"]), "--net", script)
