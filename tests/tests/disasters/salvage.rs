@@ -12,7 +12,8 @@ use gabion_tests::ledger::{Answer, Deed, Found};
 use gabion_tests::load::{Load, connect, survey};
 use gabion_tests::mount::{self, Mount};
 use gabion_tests::s3::Gateway;
-use gabion_tests::{Cluster, DEADLINE, Detect, MIB, content, damage, released, until};
+use gabion_tests::skip::skip;
+use gabion_tests::{Cluster, DEADLINE, Detect, MIB, clock, content, damage, released, until};
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -152,6 +153,29 @@ fn every_kind_of_write_since_the_backup_comes_back() {
     assert!(String::from_utf8(notes).unwrap().contains("incomplete"));
     assert_right(&cluster, &known);
     cluster.assert_clean();
+}
+
+#[test]
+fn a_wrong_clock_does_not_pass_an_old_file_off_as_the_newest() {
+    if let Some(why) = clock::missing() {
+        skip("a_wrong_clock_does_not_pass_an_old_file_off_as_the_newest", &why);
+        return;
+    }
+    let mut cluster = Cluster::plan().masters(1).start();
+    for (text, offset) in [("old", "+0d"), ("new", "-40d")] {
+        let mut writer = cluster.gabion().args(["upload", "--force", "-", "/f"]);
+        for (name, value) in clock::wrong_by(offset) {
+            writer = writer.env(name, value);
+        }
+        writer.run_with(text.as_bytes()).ok();
+    }
+    restore(&mut cluster, false);
+
+    let found = listed(salvage(&cluster).arg("--apply"));
+    assert_salvaged(&cluster, &found, "/f", b"old", &["order-unknown"]);
+    let inode = found.keys().find_map(|path| path.strip_prefix("/salvaged/by-path/f~"));
+    let other = format!("/f~{}", inode.unwrap());
+    assert_salvaged(&cluster, &found, &other, b"new", &["superseded", "order-unknown"]);
 }
 
 #[test]

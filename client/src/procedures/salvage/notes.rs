@@ -30,8 +30,10 @@ pub enum Note {
     EndUnknown,
     /// The replicas of a chunk differ.
     ReplicasDiffer,
-    /// A newer file was written to the same path.
+    /// By the writers' clocks, another file was written to the same path later.
     Superseded,
+    /// The writers' clocks and the masters' inode numbers disagree on which file of its path is the newest.
+    OrderUnknown,
 }
 
 pub(super) type Notes = BTreeSet<Note>;
@@ -92,7 +94,14 @@ impl Note {
                 "replicas-differ",
                 "the replicas of a chunk differ, so the majority version was used",
             ),
-            Self::Superseded => ("superseded", "a newer file was written to the same path"),
+            Self::Superseded => (
+                "superseded",
+                "by the writers' clocks, another file was written to the same path later",
+            ),
+            Self::OrderUnknown => (
+                "order-unknown",
+                "a writer's clock may have been wrong, so any file of this path that has this note may be the newest",
+            ),
         }
     }
 }

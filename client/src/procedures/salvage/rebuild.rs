@@ -10,7 +10,7 @@ use gabion_protocol::messages::master::{ChunkStanding, SalvageStep};
 
 use super::found::{ChunkSet, FoundFile, FoundFiles};
 use super::layout::{KnownContent, lay_out};
-use super::notes::Note;
+use super::notes::{Note, Notes};
 use super::plan::{Original, Plan, lost_chunks};
 use crate::base::error::Cause;
 use crate::procedures::tree::lookup::find_or_nothing;
@@ -50,9 +50,10 @@ fn latest_origin(file: &FoundFile) -> Option<Origin> {
     })
 }
 
-/// For each name, the file that was last written under it, and when. It outlasts the scans, so it keeps only a hash of each name.
+/// For each name, the file that was last written under it with the time of that write, and the highest inode that was written under it.
+/// It outlasts the scans, so it keeps only a hash of each name.
 #[derive(Debug, Default)]
-pub(super) struct Newest(HashMap<[u8; 32], (u64, Ino)>);
+pub(super) struct Newest(HashMap<[u8; 32], ((u64, Ino), Ino)>);
 
 impl Newest {
     pub(super) fn add(&mut self, found: &FoundFiles) {
@@ -61,17 +62,24 @@ impl Newest {
                 && let Some(name) = origin.name
             {
                 let written = (origin.written_us, *ino);
-                let known = self.0.entry(sha256(&[&encode(&name)])).or_insert(written);
-                *known = written.max(*known);
+                let known = self.0.entry(sha256(&[&encode(&name)])).or_insert((written, *ino));
+                *known = (written.max(known.0), known.1.max(*ino));
             }
         }
     }
 
-    /// Returns whether another file than `ino` was written under `name` last.
-    fn supersedes(&self, name: &FileName, ino: Ino) -> bool {
-        self.0
-            .get(&sha256(&[&encode(name)]))
-            .is_some_and(|(_, newest)| *newest != ino)
+    /// Returns the notes that the other files of this `name` give the file `ino`. A writer's clock can be wrong, and inode numbers can
+    /// be granted in advance, so the order is unknown where the two disagree.
+    fn notes(&self, name: &FileName, ino: Ino) -> Notes {
+        let Some(&((_, last), highest)) = self.0.get(&sha256(&[&encode(name)])) else {
+            return Notes::new();
+        };
+        let is_disputed = last != highest && ino >= last;
+        let notes = [(last != ino, Note::Superseded), (is_disputed, Note::OrderUnknown)];
+        notes
+            .into_iter()
+            .filter_map(|(applies, note)| applies.then_some(note))
+            .collect()
     }
 }
 
@@ -173,9 +181,9 @@ impl Rebuilder<'_> {
         };
         let mut files = Vec::from(lay_out(file, known.as_ref().map(|known| &known.content)));
         files.retain(|file| !file.extents.is_empty());
-        if name.as_ref().is_some_and(|name| self.newest.supersedes(name, ino)) {
+        if let Some(name) = &name {
             for file in &mut files {
-                file.notes.insert(Note::Superseded);
+                file.notes.extend(self.newest.notes(name, ino));
             }
         }
         // If nothing says how many replicas the file had, repair must not remove any of those that were found.
