@@ -31,7 +31,7 @@ fn people_join_and_leave_and_a_key_is_revoked() {
         outputs.pop().unwrap()
     };
 
-    follow("Close an upgraded cluster");
+    follow("Close an open cluster");
     cluster.gabion().args(["mkdir", "/x"]).run().fails(DENIED, &["tester"]);
     assert_eq!(follow("Add a team"), "key     ann\nrole    client\nmanage  /teams/a\n");
     run("gabion --key-file ci.key touch /teams/a/f").ok();
