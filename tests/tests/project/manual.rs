@@ -128,9 +128,6 @@ fn linked_pages(page: &Path) -> BTreeSet<PathBuf> {
         .collect()
 }
 
-/// The paths that released programs print, each with the page that has its content now. A pointer stays at the old path.
-const MOVED: [(&str, &str); 1] = [("docs/disaster-recovery.md", "docs/recover/disasters.md")];
-
 fn canonical(path: impl AsRef<Path>) -> PathBuf {
     let path = Path::new(TOP).join(path);
     path.canonicalize()
@@ -138,17 +135,10 @@ fn canonical(path: impl AsRef<Path>) -> PathBuf {
 }
 
 #[test]
-fn paths_that_released_programs_print_point_to_their_pages() {
-    for (old, new) in MOVED {
-        assert_eq!(linked_pages(&canonical(old)), [canonical(new)].into(), "{old}");
-    }
-}
-
-#[test]
 fn the_table_of_contents_lists_every_page() {
     let contents = canonical("docs/SUMMARY.md");
     let mut pages: BTreeSet<_> = pages().iter().flat_map(|page| page.canonicalize()).collect();
-    pages.retain(|page| *page != contents && MOVED.iter().all(|(old, _)| *page != canonical(old)));
+    pages.retain(|page| *page != contents);
     assert_eq!(linked_pages(&contents), pages);
 }
 
