@@ -107,7 +107,7 @@ pub(crate) struct KeyNames(pub(crate) Vec<String>);
 #[command(after_help = "\
 A grant covers the directory and everything below it. A key's first grant confines the key: from
 then on, it can use only the directories that it has been granted. Granting the same directory
-again replaces the right. The grant stays with the path if the directory is renamed.
+again replaces the right. The grant is suspended while its directory is not at that path.
 
 With --history, the keys can also read and restore what the directory held in the snapshots, the old
 versions and the trash of the directories above it. This lasts until you withdraw it.
