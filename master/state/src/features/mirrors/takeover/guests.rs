@@ -361,7 +361,7 @@ pub(super) fn is_reduced(
 }
 
 /// Takes from this cluster's key `name` what the other site has taken from it in the mirror at `root`. Grants only add up, so one above
-/// the mirror is reduced as a whole. A suspended grant may have stayed at one of the directory's `former` paths.
+/// the mirror is reduced as a whole. So is one that would apply if the directory returned to one of its `former` paths.
 pub(super) fn apply_withdrawal(
     tx: &mut Tx<'_>,
     (root, former): (&FsPath, &[FsPath]),
@@ -375,8 +375,14 @@ pub(super) fn apply_withdrawal(
         (None, DefaultAccess::Full) if !key.is_delegate() => Rights::full(String::new()).grants,
         (grants, _) => grants.clone().unwrap_or_default(),
     };
+    let (former, mut occupied) = (if tx.is_upgraded() { former } else { &[] }, BTreeSet::new());
+    for grant in grants.iter().filter(|grant| !old.suspended.contains(&grant.path)) {
+        occupied.extend(granted_directories::present(tx.rows(), &grant.path)?.map(|_| &grant.path));
+    }
     let left = Vec::from_iter(grants.iter().filter_map(|grant| {
-        let former = former.iter().filter(|_| old.suspended.contains(&grant.path));
+        // A grant that works at or below a former path belongs to another directory.
+        let is_foreign = |former: &FsPath| former.holds(&grant.path) && occupied.contains(&grant.path);
+        let former = former.iter().filter(|former| !is_foreign(former));
         let places = Vec::from_iter(former.chain([root]).filter_map(|root| clip(root, &grant.path)));
         let limits = reduced.iter().filter(|(path, _)| places.contains(path));
         let right = limits.map(|(_, left)| *left).chain([Some(grant.right)]).min()??;

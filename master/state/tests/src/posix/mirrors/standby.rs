@@ -188,6 +188,28 @@ fn a_withdrawal_outlasts_an_accepted_move_and_many_further_ones() {
     }
 }
 
+#[test]
+fn a_withdrawal_reaches_a_grant_above_a_former_path_but_none_for_another_directory_there() {
+    let (mut home, mut away) = sites();
+    move_root(&mut home, "/m", "/out/m");
+    home.run(rename("/out/m", "/m", false)).unwrap();
+    home.run(mkdir("/out/m")).unwrap();
+    for (name, at) in [("ann", "/out"), ("bob", "/out/m"), ("ci", "/out")] {
+        home.machine.change_keys(grant(name, at, Right::Write));
+    }
+    away.follow_with_items(&mut home, 1);
+    for name in ["ann", "bob"] {
+        withdraw(&mut away, name, "/m");
+    }
+    away.act(MirrorAction::Promote).unwrap();
+    home.return_from(&mut away);
+    assert_eq!(home.right(&identity("bob"), "/out/m"), Some(Right::Write));
+    home.run(rename("/out/m", "/out/old", false)).unwrap();
+    home.run(rename("/m", "/out/m", false)).unwrap();
+    let rights = ["ann", "bob", "ci"].map(|name| home.right(&identity(name), "/out/m"));
+    assert_eq!(rights, [None, None, Some(Right::Write)]);
+}
+
 /// Moves the mirror's directory, and lets the end notice that.
 fn move_root(world: &mut World, from: &str, to: &str) {
     let (root, action) = (world.inode_at(from), MirrorAction::Promote);
