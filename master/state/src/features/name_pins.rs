@@ -122,7 +122,15 @@ pub(crate) fn assign(
     if keys::restriction(tx.rows(), by)?.is_revoked {
         return Err(Refusal::KeyRevoked { key: by.clone() }.into());
     }
-    let ended = move_to(tx, person, account)?;
+    // Modes and ACLs know only the name, so the former account must lose it everywhere. Other consoles may still use a former issuer.
+    let former = delegates::pin(tx.rows(), person)?.map(|pin| pin.account);
+    let former = former.filter(|former| former.issuer == account.issuer);
+    let mut ended = move_to(tx, person, account)?;
+    for (user, pin) in delegates::all_pins(tx.rows(), person)? {
+        if former.as_ref() == Some(&pin.account) {
+            ended.extend(move_to(tx, &user, account)?);
+        }
+    }
     if ended.is_empty() {
         return Ok(Outcome::Done);
     }

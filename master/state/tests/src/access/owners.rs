@@ -281,6 +281,31 @@ fn a_name_keeps_its_account_at_a_console_with_another_key() {
 }
 
 #[test]
+fn an_account_loses_its_name_at_all_consoles() {
+    let (mut machine, mut root) = start();
+    let users = ["web/ann", "new/ann", "new/bob"];
+    for name in users {
+        record(&mut machine, name, Verdict::Confirmed);
+    }
+    let keys = [("ann", "new/ann"), ("bob", "new/bob")];
+    root.run_all(&mut machine, keys.map(|(name, owner)| put(name, person(owner), None)));
+    let pin = Command::PinName {
+        by: identity("root"),
+        person: identity("web/ann"),
+        account: account("2"),
+        event: note("KEYS_CHANGED", "changed", 1),
+    };
+    machine.apply(&pin).0.unwrap();
+    let has_moved = users.map(|name| {
+        let state = name_pins::state(&machine.rows, &identity(name)).unwrap();
+        (state.account == Some(account("2")), state.since > 0)
+    });
+    assert_eq!(has_moved, [(true, true), (true, true), (false, false)]);
+    assert_eq!(names(&machine, "/s3"), "bob");
+    machine.check();
+}
+
+#[test]
 fn the_upgrade_gives_a_key_to_its_namesake_and_reports_the_others() {
     let mut machine = Machine::new();
     machine.apply(&Command::SetLevel { level: LEVEL_MIN }).0.unwrap();
