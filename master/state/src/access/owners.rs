@@ -97,13 +97,18 @@ pub(crate) fn is_suspended(rows: &dyn Rows, root: Ino, name: &str, owner: Option
     }
 }
 
-/// Returns the owners of S3 keys who are the same person as `holder`.
-pub(crate) fn same_person(rows: &dyn Rows, holder: &Identity) -> Result<BTreeSet<Identity>, RowsError> {
+/// Returns the people who own an S3 key of this site or of another.
+pub(crate) fn with_s3_keys(rows: &dyn Rows) -> Result<BTreeSet<Identity>, RowsError> {
     let mut found = BTreeSet::from_iter(guest_grants::s3_owners(rows)?.into_keys());
     for (row, stored) in all_s3_keys(rows)? {
         found.extend(direct_owners(&row.name, &stored));
     }
-    let person = delegates::person_behind(holder);
+    Ok(found)
+}
+
+/// Returns the owners of S3 keys who are the same person as `holder`.
+pub(crate) fn same_person(rows: &dyn Rows, holder: &Identity) -> Result<BTreeSet<Identity>, RowsError> {
+    let (person, mut found) = (delegates::person_behind(holder), with_s3_keys(rows)?);
     found.retain(|owner| delegates::person_behind(owner) == person);
     Ok(found)
 }

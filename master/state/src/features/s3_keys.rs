@@ -157,7 +157,7 @@ pub(crate) fn change(
                 return Err(UNEXPECTED.into());
             }
             let mut key = key.clone();
-            key.owner = match (key.owner, &old) {
+            let owner = match (key.owner, &old) {
                 (None, Some(old)) => old.key.owner.clone(),
                 (None, None) => {
                     let sender = tx.command.sender().ok_or(Refusal::SenderUnknown)?;
@@ -165,6 +165,9 @@ pub(crate) fn change(
                 }
                 (named, _) => named,
             };
+            key.owner = owner
+                .map(|owner| takeover::s3_keys::share_owner(tx.rows(), root, &key.scope, owner))
+                .transpose()?;
             // Bucket policies compare these numbers with those of keys that were files.
             let number = match &old {
                 Some(old) => old.number,

@@ -8,7 +8,7 @@ mod own_policy;
 mod store;
 
 use gabion_client::Error;
-use gabion_protocol::keys::{Identity, Role, Secret, is_person_name};
+use gabion_protocol::keys::{Identity, Role, Secret, guest_home, is_person_name};
 use gabion_protocol::messages::master::mirrors::GuestS3Key;
 use gabion_protocol::messages::master::{ListedS3Key, S3Key, S3KeyId, S3Owner, S3Scope};
 use serde::{Deserialize, Serialize};
@@ -139,7 +139,13 @@ impl AccessKey {
             ListedS3Key::Own(name, stored) => Some(Self {
                 name,
                 number: stored.number,
-                owner: stored.key.owner,
+                // The masters add the namesake at another site whenever the key is stored.
+                owner: stored.key.owner.map(|owner| match owner {
+                    S3Owner::Joint { creator, namesake } if guest_home(&namesake.id).is_some() => {
+                        S3Owner::Person(creator)
+                    }
+                    other => other,
+                }),
                 ..serde_json::from_slice(&stored.key.value.0).ok()?
             }),
             ListedS3Key::Suspended(name, stored) => Some(Self {

@@ -31,10 +31,11 @@ pub enum S3Owner {
         number: u64,
     },
     /// The default if a client adds a key under a name that the masters do not know. The key ends with either of the two.
+    /// A key for the buckets of another site likewise belongs to a name at both sites.
     Joint {
-        /// The holder of that client key.
+        /// The holder of that client key, or the person of this site.
         creator: Identity,
-        /// The person of the S3 key's name, who may have yet to join.
+        /// The person of the S3 key's name, who may have yet to join, or the person of the other site.
         namesake: Identity,
     },
 }

@@ -11,7 +11,7 @@ use gabion_protocol::messages::master::{DefaultAccess, KeyInfo, ProviderAccount,
 
 use super::source::{Candidates, Source};
 use super::{guests, table};
-use crate::access::{delegates, guest_grants, keys, owners};
+use crate::access::{delegates, keys, owners};
 use crate::features::locks::holders;
 use crate::features::name_pins;
 use crate::store::key::{self, AccountPinKey, Key as _, KeyRestriction, KeyUsesKey, Takeover, TakeoverKey};
@@ -81,13 +81,13 @@ pub(super) fn revoke(tx: &mut Tx<'_>, takeover: &Takeover, page: &ItemPage) -> R
     if revoked.is_empty() || !takeover.accepts_keys {
         return Ok(());
     }
-    let with_s3_keys = guest_grants::s3_owners(tx.rows())?;
+    let with_s3_keys = owners::with_s3_keys(tx.rows())?;
     for ((_, name), _) in revoked {
         let guest = guests::holder(takeover, name);
         let own = keys::restriction(tx.rows(), &guest)?;
         let is_known = guest.is_delegate()
             || own != KeyRestriction::default()
-            || with_s3_keys.contains_key(&guest)
+            || with_s3_keys.contains(&guest)
             || tx.get(&KeyUsesKey(guest.clone()))?.is_some();
         if is_known && !own.is_revoked {
             holders::end_all(tx, |holder| holder.key == guest)?;

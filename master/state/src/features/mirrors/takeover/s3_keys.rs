@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use gabion_protocol::access::Right;
 use gabion_protocol::ids::Ino;
-use gabion_protocol::keys::{Identity, Role};
+use gabion_protocol::keys::{Identity, Role, guest_home, split_delegate};
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::mirrors::{GuestS3Key, Item, ItemKind, Omission, S3Place};
 use gabion_protocol::messages::master::{S3Owner, S3Scope};
@@ -219,6 +219,34 @@ pub(in crate::features) fn are_expected(rows: &dyn Rows, s3_root: &FsPath) -> Re
         }
     }
     Ok(false)
+}
+
+/// Extends the `owner` of a key that this site stores at `s3_root` to their namesake at the other site, if the key is for that site's
+/// buckets. As for grants, the name means only this site's person if they have a client key here.
+pub(in crate::features) fn share_owner(
+    rows: &dyn Rows,
+    s3_root: &FsPath,
+    scope: &S3Scope,
+    owner: S3Owner,
+) -> Result<S3Owner, RowsError> {
+    if let S3Owner::Person(person) = &owner
+        && person.role == Role::Client
+        && guest_home(&person.id).is_none()
+    {
+        let key_name = split_delegate(&person.id).map_or(person.id.as_str(), |(issuer, _)| issuer);
+        for (row, takeover) in table::all(rows)? {
+            let Roots { promoted, bucket, .. } = roots(rows, &row, &takeover)?;
+            if takeover.accepts_keys
+                && promoted.as_ref() == Some(s3_root)
+                && bucket.is_none_or(|bucket| *scope == S3Scope::Bucket(bucket))
+                && owners::known_namesake(rows, key_name)?.is_none()
+            {
+                let (creator, namesake) = (person.clone(), person.as_guest(takeover.cluster));
+                return Ok(S3Owner::Joint { creator, namesake });
+            }
+        }
+    }
+    Ok(owner)
 }
 
 /// Returns the takeovers that serve the gateway at `s3_root` for the key `asker`. It must be allowed to read that gateway's own secrets,

@@ -255,6 +255,27 @@ fn s3_keys_and_service_accounts_end_with_their_owner_at_both_sites() {
 }
 
 #[test]
+fn an_s3_key_that_the_second_site_adds_ends_with_the_guest_of_that_name() {
+    let (mut home, mut away) = with_bucket();
+    away.follow_with_items(&mut home, 2);
+    away.act(MirrorAction::Promote).unwrap();
+    // This `eve` is another person.
+    away.machine.change_keys(grant("eve", "/out", Write));
+    for name in ["ann", "bob", "eve", "kim"] {
+        away.add_s3_key(name, S3Owner::Person(identity(name)));
+    }
+    record(&mut away, guest("web/ann"), "ann", Verdict::Refused);
+    assert_eq!(away.s3_key_names(), ["bob", "eve", "kim"]);
+
+    home.reverse(&away);
+    home.complete(&away);
+    home.revoke("bob");
+    home.revoke("eve");
+    home.follow_with_items(&mut away, 2);
+    assert_eq!(away.s3_key_names(), ["eve", "kim"]);
+}
+
+#[test]
 fn a_joint_s3_key_ends_at_both_sites_with_either_owner() {
     let (mut home, mut away) = with_bucket();
     for (creator, name) in [
