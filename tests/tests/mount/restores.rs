@@ -309,6 +309,11 @@ fn what_a_program_rewrites_in_place_belongs_to_its_operation() {
             gabion trash restore -r --force $top; [ "$(state $top)" = "$was" ]"#
         ));
     }
+    mount.run(
+        r#": > versioned/tree/empty; bash -c 'echo x > versioned/tree/top; echo x >> versioned/tree/empty'
+        gabion trash restore -r --force /versioned/tree
+        [ "$(gabion cat /versioned/tree/top)" = original ]; [ -z "$(gabion cat /versioned/tree/empty)" ]"#,
+    );
 }
 
 #[test]

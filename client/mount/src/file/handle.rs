@@ -127,6 +127,11 @@ impl Handle {
         }
     }
 
+    /// Returns whether it was opened to create its file. The kernel passes `O_CREAT` on only if it has found none.
+    pub(crate) fn is_creator(&self) -> bool {
+        self.flags.contains(OFlag::O_CREAT)
+    }
+
     /// Returns how many of the file's losses a call ignores; `reported` is that number for a handle that continues. Fails
     /// if the handle keeps failing after a refused write.
     fn ignored_losses(&self, reported: impl FnOnce(&State) -> u64) -> Result<u64> {

@@ -95,7 +95,7 @@ impl Filesystem {
         let writer = *options.writer.get_or_insert(handle.user);
         let (users, truncates) = ([handle.user, writer], matches!(edit, Edit::Truncate(_)));
         // Finding the program reads `/proc`, which a new file is spared.
-        if truncates || handle.file.has_stored_content() {
+        if truncates || !handle.is_creator() || handle.file.has_stored_content() {
             let user = if truncates { caller.user } else { writer };
             options.actor = Some(self.actor(Caller { user, ..caller }).await);
         }
