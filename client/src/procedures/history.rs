@@ -78,7 +78,9 @@ pub async fn list(client: &Client, path: &FsPath, options: &Options) -> Result<H
             page.former_names.clear();
             page.states.retain(|state| state.path == name.path);
         }
-        for former in page.former_names {
+        // What has left a former path after the rename is another file, and so are its earlier names.
+        let kept = page.kept_names.into_iter().filter(|(left, _)| *left <= name.until);
+        for former in page.former_names.into_iter().chain(kept.map(|(_, former)| former)) {
             let is_new = former.until <= name.until && !history.paths.contains(&former.path);
             if is_new && history.paths.len() <= FORMER_PATHS_MAX {
                 history.paths.push(former.path.clone());

@@ -115,3 +115,35 @@ fn the_history_follows_a_file_that_has_left_a_renamed_directory() {
         done"#,
     );
 }
+
+#[test]
+fn the_history_follows_a_renamed_directory_that_was_removed() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    Mount::start(&cluster, &[]).run(
+        r#"for top in plain versioned; do
+            mkdir $M/$top; cd $M/$top; [ $top = plain ] || gabion versions enable /$top
+            for way in mount command; do
+                mkdir -p $way/d; echo one > $way/d/f; echo second > $way/d/f; mv $way $way.new
+                if [ $way = mount ]; then rm -r $way.new; else gabion rm -r /$top/$way.new; fi
+                eval "$(gabion history /$top/$way.new/d/f | grep ' 4 B ' | grep -o 'gabion .*')"
+                [ $(gabion cat /$top/$way.new/d/f) = one ]
+            done
+        done"#,
+    );
+}
+
+#[test]
+fn the_history_leaves_out_the_past_of_a_later_file_at_a_former_path() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    Mount::start(&cluster, &[]).run(
+        r#"for top in plain versioned; do
+            mkdir $M/$top; cd $M/$top; [ $top = plain ] || gabion versions enable /$top
+            echo one > other; echo two > other; mv other next
+            echo one > first; echo two > first; mv first last; mv next first; rm first
+            gabion history /$top/last > $L/history; grep /$top/first $L/history
+            [ -z "$(grep /$top/other $L/history)" ]
+        done"#,
+    );
+}

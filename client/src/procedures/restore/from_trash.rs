@@ -366,8 +366,9 @@ impl Comparison<'_> {
             // The directory may have had other paths when it lost some of them. If it is gone, the trash knows those.
             let mut former_names = Vec::new();
             for part in [HistoryPart::Snapshots(None), HistoryPart::Trash(None)] {
-                let history = known(self.client.history_page(top, part).await)?;
-                former_names.extend(history.into_iter().flat_map(|(_, page)| page.former_names));
+                let page = known(self.client.history_page(top, part).await)?.map(|(_, page)| page);
+                let (live, kept) = page.map(|all| (all.former_names, all.kept_names)).unwrap_or_default();
+                former_names.extend(live.into_iter().chain(kept.into_iter().map(|(_, former)| former)));
             }
             for former in former_names {
                 for mut entry in self.client.trash_below(&[&former.path]).await? {

@@ -14,7 +14,7 @@ use gabion_protocol::permissions::ACL_ATTRIBUTES;
 
 use super::key_listing::Budget;
 use super::past::Sides;
-use super::{Place, ReadError, metadata, trash_listing, versions};
+use super::{Place, ReadError, former_names, metadata, trash_listing, versions};
 use crate::access::paths::{self, Need};
 use crate::access::{granted_directories, inodes, past, s3_buckets};
 use crate::history::slot::Slot;
@@ -105,13 +105,6 @@ fn bucket_inodes(rows: &dyn Rows, path: &FsPath) -> Result<BTreeSet<Ino>, RowsEr
     Ok(found)
 }
 
-/// Returns the paths that the place `former` had before renames of the directories above it.
-fn earlier_paths(rows: &dyn Rows, former: &FormerPlace) -> Result<Vec<FormerName>, RowsError> {
-    let mut paths = trail::paths_of(rows, former.directory, former.path.name().unwrap_or_default())?;
-    paths.retain(|earlier| earlier.until < former.until);
-    Ok(paths)
-}
-
 /// Each method that searches one part returns where the next page begins.
 struct Search<'a> {
     rows: &'a dyn Rows,
@@ -150,6 +143,15 @@ impl Search<'_> {
         }
     }
 
+    fn add_kept_name(&mut self, revision: u64, former: FormerName) {
+        let known = &mut self.page.kept_names;
+        if let Some(index) = known.iter().position(|(_, other)| *other == former) {
+            known[index].0 = known[index].0.min(revision);
+        } else if known.len() < FORMER_NAMES_MAX && paths::allows(self.rows, Need::READ, &former.path) {
+            known.push((revision, former));
+        }
+    }
+
     fn describe(&self, place: &Place, path: &FsPath, sides: Sides) -> Result<Metadata, RowsError> {
         let filter = AttributeFilter::computed(&[Computed::Posix], ACL_ATTRIBUTES);
         Ok(Metadata {
@@ -158,20 +160,14 @@ impl Search<'_> {
         })
     }
 
-    /// Describes a `place` in the trash or among the old versions, which has had `path`.
-    fn describe_kept(&mut self, place: &Place, path: &FsPath) -> Result<Option<Metadata>, RowsError> {
+    /// Describes a `place` in the trash or among the old versions, which had `path` until `revision`.
+    fn describe_kept(&mut self, place: &Place, path: &FsPath, revision: u64) -> Result<Option<Metadata>, RowsError> {
         let Some(mut sides) = Sides::of_kept(self.rows, place)? else {
             return Ok(None);
         };
         if path == self.path {
-            for former in place.inode.former_names().iter().rev() {
-                let (path, until) = (former.path.clone(), former.until);
-                self.add_former_name(FormerName { path, until });
-            }
-            for former in place.inode.former_names().iter().rev() {
-                for earlier in earlier_paths(self.rows, former)? {
-                    self.add_former_name(earlier);
-                }
+            for former in former_names::of_inode(self.rows, &place.inode)? {
+                self.add_kept_name(revision, former);
             }
         } else {
             let above = self.trace.names.len().min(self.trace.inodes.len());
@@ -210,7 +206,7 @@ impl Search<'_> {
                 for name in moved_to(FormerName { path, until }) {
                     self.add_former_name(name);
                 }
-                for top in earlier_paths(self.rows, former)? {
+                for top in former_names::of_place(self.rows, former)? {
                     earlier.extend(moved_to(top));
                 }
             }
@@ -294,7 +290,8 @@ impl Search<'_> {
         if paths::hides(self.rows, &removal)? || crate::namespace::trash_rows::is_directory_record(self.rows, ino)? {
             return Ok(());
         }
-        let Some(metadata) = self.describe_kept(&Place::read(self.rows, ino, None)?, &path)? else {
+        let revision = removal.revision();
+        let Some(metadata) = self.describe_kept(&Place::read(self.rows, ino, None)?, &path, revision)? else {
             return Ok(());
         };
         let origin = removal.origin.as_ref();
@@ -312,7 +309,7 @@ impl Search<'_> {
                 ) => HistoryEvent::Replaced,
             },
             time_ms: removal.removed_ms,
-            revision: origin.map_or(removal.removed.0, |origin| origin.revision),
+            revision,
             by: origin.and_then(|origin| {
                 let user = origin.user.clone().or_else(|| Some(format!("uid {}", origin.uid?)));
                 origin.key.as_ref().map(|key| Author {
@@ -335,6 +332,16 @@ impl Search<'_> {
             }
             for (_, top) in key::scan_prefix::<TrashPathKey>(rows, &TrashPathKey::prefix(above), EXAMINED_MAX)? {
                 let removal = key::require(rows, &TrashKey(top.ino))?;
+                if removal.deadline > now
+                    && key::require(rows, &InodeKey(top.ino))?.is_directory()
+                    && !paths::hides(rows, &removal)?
+                    && !crate::namespace::trash_rows::is_directory_record(rows, top.ino)?
+                {
+                    let revision = removal.revision();
+                    for former in former_names::below_removed(rows, top.ino, &self.trace.names[depth..], revision)? {
+                        self.add_kept_name(revision, former);
+                    }
+                }
                 if removal.deadline > now
                     && !self.is_full()
                     && let Some(ino) = lookup::descend(rows, top.ino, self.path.names().skip(depth), None)?
@@ -530,7 +537,8 @@ impl Search<'_> {
             return Ok(());
         }
         let place = Place::read(self.rows, found.entry.ino, None)?;
-        let Some(metadata) = self.describe_kept(&place, &path)? else {
+        let revision = place.inode.parent.since.0;
+        let Some(metadata) = self.describe_kept(&place, &path, revision)? else {
             return Ok(());
         };
         let last = place.inode.last_place();
@@ -553,7 +561,7 @@ impl Search<'_> {
                 (true, false) => HistoryEvent::Removed,
             },
             time_ms,
-            revision: place.inode.parent.since.0,
+            revision,
             by,
             metadata,
         });

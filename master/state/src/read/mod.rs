@@ -5,6 +5,7 @@ pub mod about_snapshots;
 pub mod earlier_states;
 pub(crate) mod forecast;
 pub mod former_directories;
+mod former_names;
 mod handles;
 pub mod key_listing;
 pub mod locks;

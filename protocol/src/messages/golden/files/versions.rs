@@ -64,10 +64,11 @@ fn a_history_keeps_its_bytes() {
         path_then: master::PathThen::Absent,
         departed: vec![Ino(9)],
         granted_inodes: [Ino(8)].into(),
+        kept_names: Vec::new(),
     };
     assert_eq!(
         encode(&page),
-        [0, 1, 2, b'/', b'p', 7, 1, 3, 1, 0, 0, 1, 0, 0, 1, 9, 1, 8]
+        [0, 1, 2, b'/', b'p', 7, 1, 3, 1, 0, 0, 1, 0, 0, 1, 9, 1, 8, 0]
     );
     assert_eq!(encode(&HistoryPart::GrantedInodes), [6]);
     assert_eq!(encode(&HistoryPart::BucketInodes), [7]);

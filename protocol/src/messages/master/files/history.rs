@@ -137,7 +137,7 @@ pub enum PathThen {
 pub struct HistoryPage {
     /// The states, in no particular order.
     pub states: Vec<EarlierState>,
-    /// The other paths under which the history continues.
+    /// The paths that the live entry, and the live directories above it, had before. The history continues under them.
     pub former_names: Vec<FormerName>,
     /// Where the next page begins, if there is one.
     pub next: Option<HistoryPart>,
@@ -150,4 +150,6 @@ pub struct HistoryPage {
     pub departed: Vec<Ino>,
     /// The answer to [`HistoryPart::GrantedInodes`] and to [`HistoryPart::BucketInodes`].
     pub granted_inodes: BTreeSet<Ino>,
+    /// The former paths of what the trash and versions keep, each with the revision at which that has left the path.
+    pub kept_names: Vec<(u64, FormerName)>,
 }
