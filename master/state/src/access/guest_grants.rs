@@ -19,6 +19,7 @@ pub(crate) fn covering(rows: &dyn Rows, tag: u32, path: &FsPath) -> Result<Optio
     let (mut root, mut names, mut found) = (Ino::ROOT, path.names(), None);
     loop {
         found = key::get(rows, &TakeoverKey { root, tag })?
+            .filter(|takeover| !takeover.has_ended())
             .map(|takeover| (root, takeover))
             .or(found);
         let next = names.next().map(|name| key::get(rows, &DentryKey::new(root, name)));
@@ -60,7 +61,8 @@ fn key_row(root: Ino, tag: u32, name: &str) -> TakenKey {
 pub(super) fn dormant_namesakes(rows: &dyn Rows, holder: &Identity, name: &str) -> Result<Vec<Identity>, RowsError> {
     let mut found = Vec::new();
     for (row, takeover) in key::scan_prefix::<TakeoverKey>(rows, TakeoverKey::ALL, usize::MAX)? {
-        if key::get(rows, &key_row(row.root, row.tag, name))?.is_some_and(|taken| !taken.withheld.is_empty()) {
+        let taken = key::get(rows, &key_row(row.root, row.tag, name))?;
+        if !takeover.has_ended() && taken.is_some_and(|taken| !taken.withheld.is_empty()) {
             found.push(holder.as_guest(takeover.cluster));
         }
     }

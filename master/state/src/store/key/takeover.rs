@@ -15,7 +15,8 @@ use super::{Value, decode_extended, encode_extended};
 /// The right that this site has left of some grants of a guest, by their paths from the mirror's directory.
 pub type Reductions = BTreeMap<FsPath, Option<Right>>;
 
-/// The relation of one directory to another cluster. It outlasts the mirror while that cluster's keys work here.
+/// The relation of one directory to another cluster. It outlasts the mirror while that cluster's keys work here, or have lost
+/// grants here.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Takeover {
     /// The other cluster.
@@ -53,6 +54,11 @@ pub struct Takeover {
 }
 
 impl Takeover {
+    /// Returns whether the row remains only to keep this site's withdrawals for a later takeover.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.pairing.is_none() && !self.accepts_keys && self.rehearsal.is_none()
+    }
+
     /// Returns whether the settings have arrived that fit the source's snapshot at the revision `received`.
     #[must_use]
     pub fn has_settings(&self, received: Option<u64>) -> bool {

@@ -149,6 +149,30 @@ pub(super) fn withheld(
     Ok(found)
 }
 
+/// Returns the rows that withhold all that this site has taken from the guests, but have no items.
+pub(super) fn remains(
+    rows: &dyn Rows,
+    row: &TakeoverKey,
+    takeover: &Takeover,
+) -> Result<Vec<(key::TakenKey, Taken)>, RowsError> {
+    let mut found = Vec::new();
+    for (place, old) in table::items(rows, row, ItemKind::Key)? {
+        let own = keys::restriction(rows, &holder(takeover, &place.name))?;
+        let lost = reduced(old.admitted(), &own.grants.unwrap_or_default(), [&takeover.path; 2]);
+        let mut withheld = old.withheld;
+        withheld.retain(|_, left| *left != UNREDUCED);
+        withheld.extend(lost);
+        if !withheld.is_empty() {
+            let taken = Taken {
+                withheld,
+                ..Taken::default()
+            };
+            found.push((place, taken));
+        }
+    }
+    Ok(found)
+}
+
 /// Stops withholding the grants that the item of `taken` has brought into effect unreduced.
 pub(super) fn release(taken: &mut Taken) {
     let grants = granted(taken.item.as_ref());

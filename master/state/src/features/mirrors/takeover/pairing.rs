@@ -136,7 +136,7 @@ pub(in crate::features::mirrors) fn follow_role(
     wall_ms: i64,
 ) -> Result<(), ApplyError> {
     let row = table::row_key(end, state);
-    let Some(mut takeover) = tx.get(&row)? else {
+    let Some(mut takeover) = tx.get(&row)?.filter(|takeover| !takeover.has_ended()) else {
         return Ok(());
     };
     let is_paired = takeover.pairing.as_ref().map(|(id, _)| *id == end.id);
@@ -171,7 +171,15 @@ pub(in crate::features::mirrors) fn follow_role(
         MirrorAction::Remove if is_paired != Some(false) => {
             // After a promotion, the teams depend on their keys even if the other site never returns.
             if !takeover.is_active {
+                // A resynchronisation removes the mirror, and must not undo a withdrawal.
+                let remains = guests::remains(tx.rows(), &row, &takeover)?;
                 clear(tx, &row, &mut takeover)?;
+                if tx.is_upgraded() {
+                    for (place, taken) in &remains {
+                        tx.put(place, taken);
+                    }
+                    (takeover.items, takeover.was_source) = (remains.len() as u64, false);
+                }
             }
             (takeover.pairing, takeover.rehearsal) = (None, None);
         }

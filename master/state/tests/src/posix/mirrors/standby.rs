@@ -1,11 +1,11 @@
 //! What a target's operators have withdrawn or granted outlasts the moves of directories at either site.
 
 use gabion_protocol::access::Right;
-use gabion_protocol::keys::Identity;
+use gabion_protocol::keys::{Identity, Secret};
 use gabion_protocol::messages::master::KeyChange;
 use gabion_state::access::keys;
 
-use super::takeover::{guest, sites};
+use super::takeover::{guest, sites, takeover};
 use super::*;
 use crate::access::{grant, identity};
 
@@ -266,4 +266,40 @@ fn an_adoption_suspends_the_grants_below_its_directory() {
     away.machine.change_keys(grant("ci", "/m/a", Right::Read));
     let rights = [None, Some(Right::Write), Some(Right::Read)];
     assert_eq!(rights_on_a(&away, identity), rights);
+}
+
+#[test]
+fn a_withdrawal_at_the_target_outlasts_a_resynchronisation() {
+    let (mut home, mut away) = sites();
+    for name in ["ann", "bob", "ci"] {
+        home.machine.change_keys(grant(name, "/m/a", Right::Write));
+    }
+    let mut fresh = home.fork();
+    away.follow_with_items(&mut home, 1);
+    withdraw(&mut away, "ann", "/m/a");
+    away.machine.change_keys(grant("bob", "/m/a", Right::Read));
+    let peer = away.mirror().peer;
+    away.act(MirrorAction::Remove).unwrap();
+    away.machine.check();
+    for (from, to) in [("/m/a", "/out/a"), ("/m/b", "/out/b")] {
+        away.run(rename(from, to, false)).unwrap();
+    }
+    away.act(MirrorAction::Create(NewMirror {
+        name: "again".to_owned(),
+        role: MirrorRole::Target,
+        peer,
+        max_lag_ms: 1,
+        adopts: false,
+    }))
+    .unwrap();
+    away.act(takeover(TakeoverAction::Pair {
+        secret: Secret([9; 32]),
+        accepts_keys: true,
+        s3: None,
+        excluded: Vec::new(),
+    }))
+    .unwrap();
+    away.follow_with_items(&mut fresh, 1);
+    away.act(MirrorAction::Promote).unwrap();
+    assert_eq!(rights_on_a(&away, guest), [None, Some(Right::Read), Some(Right::Write)]);
 }
