@@ -141,13 +141,28 @@ fn a_failed_direct_write_keeps_what_another_machine_has_added() {
     one.run("mkdir('q')");
     let quota = ["quota", "set", "/q", "--bytes", "64KiB"];
     cluster.operator().args(quota).run().ok();
-    for (call, errno) in [
-        ("pwritev(f, [mmap.mmap(-1, 1 << 17)], 0, RWF_APPEND)", "EDQUOT"),
-        ("pwrite(f, mmap.mmap(-1, 4096, prot=0), 8192)", "EFAULT"),
-    ] {
-        let path = format!("path = Path('q/{errno}')");
+    one.run("import ctypes, fcntl, struct; call = ctypes.CDLL(None).syscall; word = ctypes.c_long");
+    one.run("setup, submit, reap = {'x86_64': (206, 209, 208)}.get(uname().machine, (0, 2, 4))");
+    one.run("context, event = word(), (word * 4)(); assert call(setup, 1, ctypes.byref(context)) == 0");
+    let unreadable = "pwrite(f, mmap.mmap(-1, 4096, prot=0), 8192)";
+    let asynchronous = "block = ctypes.c_char_p(struct.pack('16xHhIQQq16x', 1, 0, f, 4096, 4096, 8192)); \
+        assert call(submit, context, word(1), ctypes.byref(block)) == 1; \
+        assert call(reap, context, word(1), word(1), event, None) == 1; raise OSError(-event[2], '')";
+    let set_later = format!("fcntl.fcntl(f, fcntl.F_SETFL, O_DIRECT); {unreadable}");
+    let cases = [
+        (
+            "O_DIRECT",
+            "pwritev(f, [mmap.mmap(-1, 1 << 17)], 0, RWF_APPEND)",
+            "EDQUOT",
+        ),
+        ("O_DIRECT", unreadable, "EFAULT"),
+        ("O_DIRECT", asynchronous, "EFAULT"),
+        ("0", set_later.as_str(), "EFAULT"),
+    ];
+    for (number, (flag, call, errno)) in cases.into_iter().enumerate() {
+        let path = format!("path = Path('q/{number}')");
         one.run(&format!(
-            "{path}; path.write_bytes(b'a'); f = open(path, O_RDWR | O_DIRECT); fstat(f)"
+            "{path}; path.write_bytes(b'a'); f = open(path, O_RDWR | {flag}); fstat(f)"
         ));
         other.run(&format!(
             "{path}; g = open(path, O_WRONLY | O_APPEND); write(g, b'b'); close(g)"

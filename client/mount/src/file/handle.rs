@@ -23,7 +23,7 @@ use super::open::OpenFile;
 use super::read_turns::ReaderId;
 use super::write_flags::WriteFlags;
 use crate::file::space::Room;
-use crate::kernel::callers::SystemCall;
+use crate::kernel::callers::{SystemCall, has_direct_flag};
 use crate::lifecycle::journal::format::{ALL_STORED, ParkedHandle, REPORTED_LOSS, Record, SavedHandle};
 use crate::locks::Author;
 use crate::posix::errors::{Errno, Result, by_inode};
@@ -237,14 +237,17 @@ impl Handle {
     /// is the same as that of `ftruncate`.
     pub(crate) async fn is_rollback(&self, thread: Option<u32>) -> bool {
         let has_failed = self.has_failed_directly.swap(false, Ordering::Relaxed);
-        if !has_failed && !self.flags.contains(OFlag::O_DIRECT) {
-            return false;
-        }
-        match Box::pin(SystemCall::of(thread)).await.map(|call| call.number) {
-            Some(libc::SYS_ftruncate) => false,
-            // A write can also fail before it reaches the mount.
-            Some(libc::SYS_write | libc::SYS_writev | libc::SYS_pwrite64 | libc::SYS_pwritev | libc::SYS_pwritev2) => {
-                true
+        let Some(call) = Box::pin(SystemCall::of(thread)).await else {
+            return has_failed;
+        };
+        match call.number {
+            libc::SYS_ftruncate => false,
+            // A write can also fail before it reaches the mount, and `fcntl` can have set the flag.
+            libc::SYS_io_submit => true,
+            libc::SYS_write | libc::SYS_writev | libc::SYS_pwrite64 | libc::SYS_pwritev | libc::SYS_pwritev2 => {
+                has_failed
+                    || self.flags.contains(OFlag::O_DIRECT)
+                    || Box::pin(has_direct_flag(thread, call.arguments[0])).await
             }
             _ => has_failed,
         }

@@ -159,7 +159,7 @@ impl Filesystem {
                 Some(number) => self.handles.get(number)?,
                 None => self.handle(node, OFlag::O_WRONLY, caller).await?.into(),
             });
-            if handle.is_rollback(caller.thread).await {
+            if !is_by_path && handle.is_rollback(caller.thread).await {
                 return Err(Errno::EIO);
             }
             let options = EditOptions {
