@@ -1,5 +1,6 @@
 """A job that succeeds has stored its files, and one that fails never publishes half a file."""
 
+import _thread
 import asyncio
 import bz2
 import contextlib
@@ -12,6 +13,7 @@ import pickle
 import random
 import subprocess
 import sys
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import fsspec
@@ -188,6 +190,14 @@ async def start_in_pool(opener):
     raise MemoryError
 
 
+async def start_in_native_thread(opener):
+    files, is_done = [], threading.Event()
+    _thread.start_new_thread(lambda: (files.append(opener()), files[0].write(b"half"), is_done.set()), ())
+    is_done.wait()
+    _file = files.pop()
+    raise MemoryError
+
+
 async def lend_to_task(opener):
     async def write(file):
         try:
@@ -199,7 +209,7 @@ async def lend_to_task(opener):
     await asyncio.create_task(write(opener()))
 
 
-@pytest.mark.parametrize("job", [open_in_thread, start_in_task, start_in_pool, lend_to_task])
+@pytest.mark.parametrize("job", [open_in_thread, start_in_task, start_in_pool, start_in_native_thread, lend_to_task])
 @pytest.mark.parametrize("wrap", [lambda file: file, io.BufferedWriter], ids=["plain", "wrapped"])
 def test_an_unclosed_file_with_an_unknown_owner_replaces_nothing(fs, path, losses, job, wrap):
     async def main():

@@ -68,6 +68,7 @@ class Witness:
         self._is_resumed = False
         self.is_active = False
         self._opener: object = None
+        self._native_opener: int | None = None
         self._is_shared = False
         self._threads: dict[int, _Tracing | None] = {}
 
@@ -80,6 +81,8 @@ class Witness:
             entry = frame.f_code.co_name
         self.is_active = entry not in ("__enter__", "__aenter__")
         self._opener = _job()
+        if self._opener is None and threading.get_ident() != threading.main_thread().ident:
+            self._native_opener = threading.get_ident()
         self.follow()
 
     def follow(self) -> None:
@@ -121,6 +124,8 @@ class Witness:
 
     def has_lost_track(self) -> bool:
         """Return whether the file has left the job that opened it. Its owner may then have failed unobserved."""
+        if self._native_opener not in (None, threading.get_ident()):
+            return True
         return self._is_shared or (self._opener is not None and self._opener != _job())
 
     def is_in_doubt(self) -> bool:
