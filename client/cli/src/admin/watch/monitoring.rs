@@ -45,8 +45,8 @@ pub(crate) async fn run(context: &Context, args: Monitoring) -> Result<(), Failu
     ));
     if args.token_file.is_none() {
         context.say(
-            "note: to scrape servers on other machines, set `http` and `http_token_file` on those servers, and run \
-             this command with --token-file",
+            "note: to scrape servers on other machines, set `http` and `http_token_file` on those servers, enable HTTPS \
+             or set `allow_http`, and run this command with --token-file",
         );
     }
     Ok(())
