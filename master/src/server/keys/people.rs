@@ -54,7 +54,7 @@ fn credentials_of(rows: &dyn Rows, holders: &BTreeSet<Identity>) -> Result<Vec<C
             }),
     );
     found.retain(|credential| ends(&credential.owner));
-    // Both owners of a joint S3 key may be among them.
+    // Several owners of a joint S3 key may be among them.
     found.dedup_by(|one, other| {
         one.name.is_some() && one.path.is_some() && (&one.name, &one.path) == (&other.name, &other.path)
     });

@@ -1,6 +1,6 @@
 //! Whom a credential belongs to, and whether it still works.
 //!
-//! A *person* is a key's holder or a console user. An S3 key belongs to a person, to two jointly, or to another S3 key.
+//! A *person* is a key's holder or a console user. An S3 key belongs to a person, to several jointly, or to another S3 key.
 //!
 //! Invariant: a credential works only while its owner does, and one that has ended never works again.
 
@@ -66,7 +66,7 @@ pub(crate) fn behind(rows: &dyn Rows, root: Ino, owner: Option<&S3Owner>) -> Res
     for _ in 0..=PARENTS_MAX {
         owner = match owner {
             None => return Ok(Behind::Nobody(top)),
-            Some(owner @ (S3Owner::Person(_) | S3Owner::Joint { .. })) => return Ok(Behind::People(owner.people())),
+            Some(owner @ (S3Owner::Person(_) | S3Owner::Joint { .. } | S3Owner::JointAtBothSites(_))) => return Ok(Behind::People(owner.people())),
             Some(S3Owner::Key { name, number }) => match key::get(rows, &s3_keys::row(root, &name))? {
                 Some(parent) if parent.number == number => {
                     top = Some(name);

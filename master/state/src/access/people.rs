@@ -58,7 +58,7 @@ pub(crate) fn default_owner(rows: &dyn Rows, name: &str, sender: &Identity) -> R
     // A joint key of another gateway does not show that there is such a person.
     let is_made_up = owners::all_s3_keys(rows)?
         .iter()
-        .any(|(row, stored)| row.name == name && matches!(stored.key.owner, Some(S3Owner::Joint { .. })));
+        .any(|(row, stored)| row.name == name && matches!(stored.key.owner, Some(S3Owner::Joint { .. } | S3Owner::JointAtBothSites(_))));
     let is_for_namesake = sender.role == Role::Operator || !is_made_up && !holders(rows, name)?.is_empty();
     Ok(if is_for_namesake {
         S3Owner::Person(namesake)
@@ -124,7 +124,7 @@ fn guest_s3_keys(rows: &dyn Rows) -> Result<Vec<Credential>, RowsError> {
 
 fn parent_of(owner: &S3Owner) -> Option<String> {
     match owner {
-        S3Owner::Person(_) | S3Owner::Joint { .. } => None,
+        S3Owner::Person(_) | S3Owner::Joint { .. } | S3Owner::JointAtBothSites(_) => None,
         S3Owner::Key { name, .. } => Some(name.clone()),
     }
 }

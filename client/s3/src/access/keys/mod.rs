@@ -218,6 +218,7 @@ impl AccessKey {
     pub(crate) fn person(&self) -> Option<&str> {
         match &self.owner {
             Some(S3Owner::Person(person) | S3Owner::Joint { creator: person, .. }) => Some(&person.id),
+            Some(S3Owner::JointAtBothSites(all)) => Some(&all[0].id),
             Some(S3Owner::Key { .. }) | None => None,
         }
     }

@@ -38,6 +38,8 @@ pub enum S3Owner {
         /// The person of the S3 key's name, who may have yet to join, or the person of the other site.
         namesake: Identity,
     },
+    /// The creator and the namesake of a joint key for the buckets of another site, and the person of that name there.
+    JointAtBothSites(Box<[Identity; 3]>),
 }
 
 impl S3Owner {
@@ -48,6 +50,7 @@ impl S3Owner {
             Self::Person(person) => vec![person.clone()],
             Self::Key { .. } => Vec::new(),
             Self::Joint { creator, namesake } => vec![creator.clone(), namesake.clone()],
+            Self::JointAtBothSites(all) => all.to_vec(),
         }
     }
 }

@@ -399,7 +399,7 @@ pub(super) fn apply_withdrawal(
         (None, DefaultAccess::Full) if !key.is_delegate() => Rights::full(String::new()).grants,
         (grants, _) => grants.clone().unwrap_or_default(),
     };
-    let (former, mut occupied) = (if tx.is_upgraded() { former } else { &[] }, BTreeSet::new());
+    let (former, mut occupied) = (if tx.is_upgraded() { former } else { &[] }, BTreeSet::<&FsPath>::new());
     for grant in grants.iter().filter(|grant| !old.suspended.contains(&grant.path)) {
         occupied.extend(granted_directories::present(tx.rows(), &grant.path)?.map(|_| &grant.path));
     }

@@ -82,6 +82,11 @@ pub(super) fn own(source: &Source<'_>, after: &str) -> Result<Candidates, RowsEr
                 let owner = S3Owner::Joint { creator, namesake };
                 Some(Item::OwnedS3Key { number, text, owner })
             }
+            Some(S3Owner::JointAtBothSites(all)) if source.has_people => {
+                let all = (*all).map(|person| people::name_there(source, person));
+                let owner = S3Owner::JointAtBothSites(Box::new(all));
+                Some(Item::OwnedS3Key { number, text, owner })
+            }
             // The previous release would not end a key together with the one above it.
             Some(owner @ S3Owner::Key { .. }) => source.has_people.then_some(Item::OwnedS3Key { number, text, owner }),
             _ => Some(Item::S3Key { number, text }),
@@ -229,7 +234,7 @@ pub(in crate::features) fn share_owner(
     scope: &S3Scope,
     owner: S3Owner,
 ) -> Result<S3Owner, RowsError> {
-    if let S3Owner::Person(person) = &owner
+    if let S3Owner::Person(person) | S3Owner::Joint { namesake: person, .. } = &owner
         && person.role == Role::Client
         && guest_home(&person.id).is_none()
     {
@@ -241,8 +246,11 @@ pub(in crate::features) fn share_owner(
                 && bucket.is_none_or(|bucket| *scope == S3Scope::Bucket(bucket))
                 && owners::known_namesake(rows, key_name)?.is_none()
             {
-                let (creator, namesake) = (person.clone(), person.as_guest(takeover.cluster));
-                return Ok(S3Owner::Joint { creator, namesake });
+                let (here, there) = (person.clone(), person.as_guest(takeover.cluster));
+                return Ok(match &owner {
+                    S3Owner::Joint { creator, .. } => S3Owner::JointAtBothSites(Box::new([creator.clone(), here, there])),
+                    _ => S3Owner::Joint { creator: here, namesake: there },
+                });
             }
         }
     }
@@ -298,7 +306,7 @@ pub(super) fn works(
         }
         match owner(taken.admitted()) {
             None => return Ok(true),
-            Some(top @ (S3Owner::Person(_) | S3Owner::Joint { .. })) => {
+            Some(top @ (S3Owner::Person(_) | S3Owner::Joint { .. } | S3Owner::JointAtBothSites(_))) => {
                 let all = top.people();
                 return Ok(!owners::is_any_refused(rows, &all)? && owners::first_invalid(rows, all)?.is_none());
             }

@@ -41,7 +41,7 @@ impl World {
     fn add_s3_key(&mut self, name: &str, owner: S3Owner) {
         let key = S3Key {
             scope: match owner {
-                S3Owner::Person(_) | S3Owner::Joint { .. } => S3Scope::Bucket("m".to_owned()),
+                S3Owner::Person(_) | S3Owner::Joint { .. } | S3Owner::JointAtBothSites(_) => S3Scope::Bucket("m".to_owned()),
                 S3Owner::Key { .. } => S3Scope::OwnPolicy,
             },
             value: Secret(Vec::new()),
@@ -273,6 +273,26 @@ fn an_s3_key_that_the_second_site_adds_ends_with_the_guest_of_that_name() {
     home.revoke("eve");
     home.follow_with_items(&mut away, 2);
     assert_eq!(away.s3_key_names(), ["eve", "kim"]);
+}
+
+#[test]
+fn a_joint_s3_key_that_the_second_site_adds_also_ends_with_the_guest_of_that_name() {
+    let (mut home, mut away) = with_bucket();
+    away.follow_with_items(&mut home, 2);
+    away.act(MirrorAction::Promote).unwrap();
+    for (creator, name) in [("app", "ann"), ("app", "bob"), ("ci", "eve"), ("app", "kim")] {
+        let (creator, namesake) = (identity(creator), identity(name));
+        away.add_s3_key(name, S3Owner::Joint { creator, namesake });
+    }
+    away.revoke("ann");
+    away.revoke("ci");
+    assert_eq!(away.s3_key_names(), ["bob", "kim"]);
+
+    home.reverse(&away);
+    home.complete(&away);
+    home.revoke("bob");
+    home.follow_with_items(&mut away, 2);
+    assert_eq!(away.s3_key_names(), ["kim"]);
 }
 
 #[test]
