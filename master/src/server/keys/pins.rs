@@ -11,6 +11,18 @@ use crate::server::shared::{Master, read_many};
 use gabion_state::access::{delegates, keys};
 use gabion_state::{Command, name_pins};
 
+/// Says what a new pin does to the keys that the person behind the console user `name` has under their plain name.
+fn describe_other_keys(name: &str, is_refused: bool) -> String {
+    if is_refused {
+        return format!("the provider refuses {name}, so all other S3 keys of that person end too");
+    }
+    let plain = name.split_once('/').map_or(name, |(_, user)| user);
+    format!(
+        "a client key {plain} keeps working, and so do the S3 keys that {plain} owns, which by default include the S3 key {plain}; \
+         to end them, use `gabion admin key revoke`"
+    )
+}
+
 impl Master {
     /// Records the news of the `console` about one of its people, and returns what is then known about them.
     pub(in crate::server) async fn pin_call(&self, console: &Identity, call: PinCall) -> Result<Response, WireError> {
@@ -95,12 +107,8 @@ impl Master {
                 format!(", and the account {} at {} loses that name", old.subject, old.issuer)
             });
             plan.warnings
-                .push(format!("the sessions, links and S3 keys of {name} end{former}"));
-            if is_refused {
-                plan.warnings.push(format!(
-                    "the provider refuses {name}, so all other S3 keys of that person end too"
-                ));
-            }
+                .push(format!("the sessions, links and S3 keys that {name} owns end{former}"));
+            plan.warnings.push(describe_other_keys(name, is_refused));
             commands.push(Command::PinName {
                 by: operator.holder(),
                 event: note_event("KEYS_CHANGED", &format!("pinned {name} to an account"), Some(operator)),
