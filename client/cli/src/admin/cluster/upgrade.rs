@@ -76,6 +76,10 @@ pub(crate) async fn finish(context: &Context, arguments: Applying) -> Result<(),
             "plan: permanently raise the cluster's feature level from {level} to {newest}; afterwards, no server can \
              run the previous release"
         ));
+        context.say(
+            "upgrade all S3 gateways first: an older one would refuse all signed requests, and the masters cannot \
+             recognise one that has been idle",
+        );
         if arguments.apply {
             context.operator.finish_upgrade(newest).await?;
             record = self::record(context).await?;
