@@ -134,10 +134,19 @@ fn the_parts_of_a_store_inside_a_bucket_are_no_objects() {
         let listing = s3.request("GET", &format!("/data{query}")).ok();
         assert_eq!(listing.all("Key"), ["lake/done"], "{query}");
     }
+    let prefixes = |query: &str| {
+        s3.request("GET", &format!("/data?delimiter=/{query}"))
+            .ok()
+            .all("Prefix")
+            .concat()
+    };
+    assert_eq!(prefixes(""), "lake/");
+    assert_eq!(prefixes("&max-keys=1"), "lake/");
     s3.request("DELETE", "/data/lake/done").ok();
 
     let path = format!("/data/{lookalike}");
     s3.request("PUT", &path).body("object").ok();
+    assert_eq!(prefixes("&max-keys=1"), ".uploads/");
     assert_eq!(s3.request("GET", "/data").ok().all("Key"), [lookalike.as_str()]);
     s3.request("DELETE", "/data").fails(409, "BucketNotEmpty");
     s3.request("DELETE", &path).ok();

@@ -7,7 +7,7 @@ use std::pin::pin;
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use futures_util::TryStreamExt as _;
-use gabion_client::objects::{DIRECTORY_MARKER, ETAG, UPLOAD_KEY, is_part, upload_began_ms};
+use gabion_client::objects::{DIRECTORY_MARKER, ETAG, UPLOAD_KEY, UPLOADS, is_part, upload_began_ms};
 use gabion_client::versions::{ListedVersion, VersionId, VersionPage, split_version_position, version_position};
 use gabion_client::{AttributeFilter, KeyQuery, ListedKey, Metadata};
 use hyper::HeaderMap;
@@ -326,6 +326,55 @@ pub(crate) async fn fetch(
     }
 }
 
+/// Leaves out the unfinished parts of stores, and the common prefixes of their directories unless those hold an object.
+async fn without_parts(bucket: &Bucket, all: Vec<ListedVersion>, detail: Detail) -> S3Result<Vec<ListedVersion>> {
+    // The versions of parts stay visible, because nobody could delete them otherwise.
+    if detail == Detail::History {
+        return Ok(all);
+    }
+    let mut visible = Vec::with_capacity(all.len());
+    for listed in all {
+        let is_visible = match &listed.metadata {
+            Some(file) => !is_part(&listed.key, file),
+            None if listed.key.split('/').any(|name| name == UPLOADS) => {
+                Box::pin(has_object(bucket, &listed.key)).await?
+            }
+            None => true,
+        };
+        if is_visible {
+            visible.push(listed);
+        }
+    }
+    Ok(visible)
+}
+
+/// Returns whether any key that begins with `prefix` is not an unfinished part.
+async fn has_object(bucket: &Bucket, prefix: &str) -> S3Result<bool> {
+    let mut after = None;
+    loop {
+        let query = KeyQuery {
+            prefix: prefix.to_owned(),
+            after,
+            marker_attribute: Some(DIRECTORY_MARKER.to_owned()),
+            attributes: AttributeFilter::Named(vec![ETAG.to_owned()]),
+            ..KeyQuery::default()
+        };
+        let page = bucket
+            .client
+            .list_keys(&bucket.path, query)
+            .await
+            .map_err(from_cluster)?;
+        let is_found = page
+            .keys
+            .iter()
+            .any(|listed| listed.metadata.as_ref().is_none_or(|file| !is_part(&listed.key, file)));
+        if is_found || page.next.is_none() {
+            return Ok(is_found);
+        }
+        after = page.next;
+    }
+}
+
 /// Returns the first keys and common prefixes that follow `after`, and whether there are more.
 async fn keys(
     bucket: &Bucket,
@@ -347,14 +396,12 @@ async fn keys(
             page.map_err(from_cluster)?.ok_or_else(|| bucket.missing())
         }
     };
-    // The versions of parts stay visible, because nobody could delete them otherwise.
-    let is_hidden = |listed: &ListedVersion| {
-        detail != Detail::History && listed.metadata.as_ref().is_some_and(|file| is_part(&listed.key, file))
-    };
     if matches!(selection.delimiter.as_deref(), None | Some("/")) {
         let page = list(after.to_owned()).await?;
-        if !page.versions.iter().any(is_hidden) {
-            return Ok((page.versions, page.next.is_some()));
+        let count = page.versions.len();
+        let visible = without_parts(bucket, page.versions, detail).await?;
+        if visible.len() == count {
+            return Ok((visible, page.next.is_some()));
         }
     }
     let mut keys = Vec::<ListedVersion>::new();
@@ -365,7 +412,7 @@ async fn keys(
         // The rest of a group is skipped, not read.
         let group_end = selection.group_of(key).map(|group| format!("{group}{}", char::MAX));
         let page = list(cursor.max(group_end.unwrap_or_default())).await?;
-        for mut listed in page.versions.into_iter().filter(|listed| !is_hidden(listed)) {
+        for mut listed in without_parts(bucket, page.versions, detail).await? {
             if let Some(group) = selection.group_of(&listed.key) {
                 if group <= keys.last().map_or(after, |last| &last.key) {
                     continue;

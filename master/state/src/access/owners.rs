@@ -66,7 +66,9 @@ pub(crate) fn behind(rows: &dyn Rows, root: Ino, owner: Option<&S3Owner>) -> Res
     for _ in 0..=PARENTS_MAX {
         owner = match owner {
             None => return Ok(Behind::Nobody(top)),
-            Some(owner @ (S3Owner::Person(_) | S3Owner::Joint { .. } | S3Owner::JointAtBothSites(_))) => return Ok(Behind::People(owner.people())),
+            Some(owner @ (S3Owner::Person(_) | S3Owner::Joint { .. } | S3Owner::JointAtBothSites(_))) => {
+                return Ok(Behind::People(owner.people()));
+            }
             Some(S3Owner::Key { name, number }) => match key::get(rows, &s3_keys::row(root, &name))? {
                 Some(parent) if parent.number == number => {
                     top = Some(name);

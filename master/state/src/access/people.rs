@@ -56,9 +56,13 @@ pub(crate) fn default_owner(rows: &dyn Rows, name: &str, sender: &Identity) -> R
         return Ok(S3Owner::Person(creator));
     }
     // A joint key of another gateway does not show that there is such a person.
-    let is_made_up = owners::all_s3_keys(rows)?
-        .iter()
-        .any(|(row, stored)| row.name == name && matches!(stored.key.owner, Some(S3Owner::Joint { .. } | S3Owner::JointAtBothSites(_))));
+    let is_made_up = owners::all_s3_keys(rows)?.iter().any(|(row, stored)| {
+        row.name == name
+            && matches!(
+                stored.key.owner,
+                Some(S3Owner::Joint { .. } | S3Owner::JointAtBothSites(_))
+            )
+    });
     let is_for_namesake = sender.role == Role::Operator || !is_made_up && !holders(rows, name)?.is_empty();
     Ok(if is_for_namesake {
         S3Owner::Person(namesake)

@@ -248,8 +248,13 @@ pub(in crate::features) fn share_owner(
             {
                 let (here, there) = (person.clone(), person.as_guest(takeover.cluster));
                 return Ok(match &owner {
-                    S3Owner::Joint { creator, .. } => S3Owner::JointAtBothSites(Box::new([creator.clone(), here, there])),
-                    _ => S3Owner::Joint { creator: here, namesake: there },
+                    S3Owner::Joint { creator, .. } => {
+                        S3Owner::JointAtBothSites(Box::new([creator.clone(), here, there]))
+                    }
+                    _ => S3Owner::Joint {
+                        creator: here,
+                        namesake: there,
+                    },
                 });
             }
         }

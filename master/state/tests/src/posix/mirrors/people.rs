@@ -41,7 +41,9 @@ impl World {
     fn add_s3_key(&mut self, name: &str, owner: S3Owner) {
         let key = S3Key {
             scope: match owner {
-                S3Owner::Person(_) | S3Owner::Joint { .. } | S3Owner::JointAtBothSites(_) => S3Scope::Bucket("m".to_owned()),
+                S3Owner::Person(_) | S3Owner::Joint { .. } | S3Owner::JointAtBothSites(_) => {
+                    S3Scope::Bucket("m".to_owned())
+                }
                 S3Owner::Key { .. } => S3Scope::OwnPolicy,
             },
             value: Secret(Vec::new()),
