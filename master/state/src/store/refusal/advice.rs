@@ -25,7 +25,9 @@ impl Refusal {
             Self::Symlink { .. } => "remove the symlink, or name the directory that it points to as the destination",
             Self::MustUseTrash => "remove it without --now; the trash counts against no quota",
             Self::TooLargeForTrash => "remove the file and create a new one",
-            Self::NotInTrash { .. } => "list the trash with `gabion trash list`",
+            Self::NotInTrash { .. } => {
+                "list the trash with `gabion trash list`; `gabion history PATH` also finds old versions and snapshots"
+            }
             Self::InTrashedDirectory { .. } => "name that directory instead",
             Self::NoPlaceToRestore { .. } => {
                 "add --parents to create the missing directories, or restore to another path with --to PATH"
