@@ -87,6 +87,12 @@ pub async fn list(client: &Client, path: &FsPath, options: &Options) -> Result<H
                 waiting.push_back((former, HistoryPart::Snapshots(None)));
             }
         }
+        // Another file has used this name before, and its states belong to the path where it went.
+        for (ino, path) in page.moved_away {
+            if is_former && !history.paths.contains(&path) {
+                page.states.retain(|state| state.metadata.entry.ino != ino);
+            }
+        }
         for state in page.states {
             let snapshot = match &state.store {
                 Store::Snapshot { directory, name } => Some((directory.to_string(), name.clone())),

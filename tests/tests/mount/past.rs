@@ -147,3 +147,20 @@ fn the_history_leaves_out_the_past_of_a_later_file_at_a_former_path() {
         done"#,
     );
 }
+
+#[test]
+fn the_history_leaves_out_an_earlier_file_at_a_former_path_unless_it_became_a_backup() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    Mount::start(&cluster, &[]).run(
+        r#"for top in plain versioned; do
+            mkdir $M/$top; cd $M/$top; [ $top = plain ] || gabion versions enable /$top
+            echo one > tmp; echo two > tmp; gabion snapshot create /$top@s; mv tmp a
+            echo second > tmp; echo latest > tmp; mv tmp b
+            gabion history /$top/a > $L/history; grep ' 4 B ' $L/history; [ -z "$(grep ' 7 B ' $L/history)" ]
+            gabion history /$top/b > $L/history; grep ' 7 B ' $L/history; [ -z "$(grep ' 4 B ' $L/history)" ]
+            echo one > f; echo saved > f; mv f f~; echo latest > f; mv f g
+            gabion history /$top/g > $L/history; grep ' 4 B ' $L/history
+        done"#,
+    );
+}

@@ -152,6 +152,17 @@ impl Search<'_> {
         }
     }
 
+    /// Notes where `file` has gone from the path. The inode `state` has its earlier content.
+    fn note_move(&mut self, state: Ino, file: Ino) -> Result<(), RowsError> {
+        if let Some(path) = former_names::destination(self.rows, file, self.path)?
+            && paths::allows(self.rows, Need::READ, &path)
+        {
+            self.bytes += path.as_str().len();
+            self.page.moved_away.push((state, path));
+        }
+        Ok(())
+    }
+
     fn describe(&self, place: &Place, path: &FsPath, sides: Sides) -> Result<Metadata, RowsError> {
         let filter = AttributeFilter::computed(&[Computed::Posix], ACL_ATTRIBUTES);
         Ok(Metadata {
@@ -168,6 +179,9 @@ impl Search<'_> {
         if path == self.path {
             for former in former_names::of_inode(self.rows, &place.inode)? {
                 self.add_kept_name(revision, former);
+            }
+            if let Some(file) = place.inode.last_place().and_then(|last| last.original) {
+                self.note_move(place.ino, file)?;
             }
         } else {
             let above = self.trace.names.len().min(self.trace.inodes.len());
@@ -257,6 +271,7 @@ impl Search<'_> {
                     }
                     let mut sides = Sides::in_snapshot(rows, &place, &found.way)?;
                     sides.pass_through(rows, root)?;
+                    self.note_move(found.ino, found.ino)?;
                     let (directory, name) = (directory.clone(), row.name.clone());
                     self.add(EarlierState {
                         by: key::get(

@@ -2,9 +2,10 @@
 
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::FormerName;
+use gabion_protocol::path::FsPath;
 
-use crate::history::trail;
-use crate::store::key::{self, DentryKey, FormerPlace, Inode};
+use crate::history::{lookup, trail};
+use crate::store::key::{self, DentryKey, FormerPlace, Inode, InodeKey};
 use crate::store::rows::{Rows, RowsError};
 
 /// Returns the paths that the place `former` had before renames of the directories above it.
@@ -50,4 +51,17 @@ pub(super) fn below_removed(
         }
     }
     Ok(found)
+}
+
+/// Returns the latest path of `file` if it was renamed from `path`. A backup, such as `f~` for `f`, still stands for `path`.
+pub(super) fn destination(rows: &dyn Rows, file: Ino, path: &FsPath) -> Result<Option<FsPath>, RowsError> {
+    if let Some(inode) = key::get(rows, &InodeKey(file))?
+        && !inode.posix.was_linked
+        && inode.former_names().iter().any(|former| former.path == *path)
+        && let Some((directory, name)) = inode.place()
+        && name.strip_prefix(path.name().unwrap_or("/")).is_none_or(str::is_empty)
+    {
+        return Ok(lookup::parsed_path_of(rows, directory)?.and_then(|above| above.join(name).ok()));
+    }
+    Ok(None)
 }

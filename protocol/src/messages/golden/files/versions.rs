@@ -65,10 +65,11 @@ fn a_history_keeps_its_bytes() {
         departed: vec![Ino(9)],
         granted_inodes: [Ino(8)].into(),
         kept_names: Vec::new(),
+        moved_away: Vec::new(),
     };
     assert_eq!(
         encode(&page),
-        [0, 1, 2, b'/', b'p', 7, 1, 3, 1, 0, 0, 1, 0, 0, 1, 9, 1, 8, 0]
+        [0, 1, 2, b'/', b'p', 7, 1, 3, 1, 0, 0, 1, 0, 0, 1, 9, 1, 8, 0, 0]
     );
     assert_eq!(encode(&HistoryPart::GrantedInodes), [6]);
     assert_eq!(encode(&HistoryPart::BucketInodes), [7]);

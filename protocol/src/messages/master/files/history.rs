@@ -152,4 +152,6 @@ pub struct HistoryPage {
     pub granted_inodes: BTreeSet<Ino>,
     /// The former paths of what the trash and versions keep, each with the revision at which that has left the path.
     pub kept_names: Vec<(u64, FormerName)>,
+    /// The inodes of the states whose file was renamed from the path, but not to a backup. Each has the latest path of that file.
+    pub moved_away: Vec<(Ino, FsPath)>,
 }
