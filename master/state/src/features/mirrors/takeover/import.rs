@@ -75,7 +75,10 @@ pub(in crate::features::mirrors) fn run(
             Item::NewPin(account, verdict) => people::adopt_pin(tx, name, account, *verdict)?,
             Item::S3KeyName => s3_keys::remember(tx, (&row, &takeover), name)?,
             Item::DormantGrants(grants) => {
-                dormant.insert(table::item_key(&row, *kind, name), grants.as_slice());
+                // A key whose grants have all been dormant from the start has neither an item nor a row yet.
+                let place = table::item_key(&row, *kind, name);
+                places.entry(place.clone()).or_default();
+                dormant.insert(place, grants.as_slice());
             }
             Item::Revoked => {}
             Item::HasPeople if page.after.is_some() => {}
