@@ -135,8 +135,9 @@ impl Search<'_> {
 
     fn add_former_name(&mut self, former: FormerName) {
         let known = &mut self.page.former_names;
+        let covers = |other: &FormerName| other.path == former.path && other.until >= former.until;
         if known.len() < FORMER_NAMES_MAX
-            && !known.contains(&former)
+            && !known.iter().any(covers)
             && paths::allows(self.rows, Need::READ, &former.path)
         {
             known.push(former);
