@@ -287,7 +287,9 @@ fn deleting_the_versions_of_a_file_brings_back_no_symlink() {
     for is_suspended in [false, true] {
         let mut world = World::upgraded();
         world.symlink("/v/a", "old");
-        world.put("/v/a", b"1").unwrap();
+        // An upload to the path would follow the symlink.
+        world.put("/file", b"1").unwrap();
+        world.run(rename("/file", "/v/a", true)).unwrap();
         world
             .act("/v/a", EditAction::Version(VersionAction::AddMarker))
             .unwrap();
