@@ -6,7 +6,7 @@ use gabion_protocol::messages::master::{EditAction, Op};
 
 use super::comparison::{AT_ONCE, Origin, UNFINISHED, is_old, is_unfinished, known, links, special};
 use super::order::turn;
-use super::steps::Link;
+use super::step::Link;
 use super::{Act, Report, Restore, Step};
 use crate::base::error::Context as _;
 use crate::connections::masters::verbatim;

@@ -30,6 +30,7 @@ mod other_grants;
 mod request;
 mod rewritten;
 mod room;
+mod step;
 mod steps;
 mod unfinished;
 mod unversioned;
@@ -38,7 +39,7 @@ use std::collections::BTreeMap;
 
 use self::comparison::Comparison;
 pub use self::request::{Choice, Options, Removals, Source};
-pub use self::steps::{Act, Step};
+pub use self::step::{Act, Step};
 use super::{Control, Outcome};
 use crate::{AttributeChange, ChangeOptions, Client, Error, FsPath, Ino};
 

@@ -1,7 +1,7 @@
 //! Decides in which order the steps of a restore are taken.
 
 use super::comparison::{Origin, links};
-use super::steps::{Act, Link, Step};
+use super::step::{Act, Link, Step};
 use crate::Metadata;
 
 pub(super) type Turn = (u8, isize);

@@ -10,7 +10,7 @@ use gabion_protocol::messages::master::MetadataRead;
 
 use super::comparison::{Comparison, Origin, above, all, known, links, special};
 use super::order::{Turn, turn};
-use super::steps::{Act, Link, Step};
+use super::step::{Act, Link, Step};
 use crate::procedures::tree::place::remote_below;
 use crate::versions::{VERSIONS_DIRECTORY, VersionId, archived_path};
 use crate::{Error, ErrorCode, FsPath, Ino, Metadata, QuotaUse, Right};
