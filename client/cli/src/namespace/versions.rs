@@ -404,7 +404,9 @@ async fn remove(context: &Context, remove: Remove) -> Result<(), Failure> {
             .partition(|found| found.is_latest);
         // The next page may have more versions of the last file.
         waiting = newest.pop_if(|_| !is_end);
-        for mut batch in [older, newest] {
+        // Below the history of a symlink, an old marker can be all that keeps a file from becoming current.
+        let (markers, contents) = older.into_iter().partition(|found| found.version.is_marker);
+        for mut batch in [contents, markers, newest] {
             batch.retain(|found| remove.all || remove.old && found.version.is_old);
             batch.retain(|found| !(found.is_latest && failed.contains(found.path.as_str())));
             let deletions = batch.iter().map(|found| {
