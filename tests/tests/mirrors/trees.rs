@@ -104,7 +104,8 @@ fn encoded_files_and_the_deepest_paths_pass_along_a_chain() {
     let upload = first.gabion(&format!("upload --parents --chunk-size 1MiB - /projects{deep}"));
     first.cluster.assert_stored(upload.run_with(&large));
     assert_eq!(second.update(&first), 20 * MIB);
-    first.gabion(&format!("truncate 5 /projects{deep}")).run().ok();
+    // Most of the first chunk stays in use, so that no compaction rewrites it.
+    first.gabion(&format!("truncate 1000000 /projects{deep}")).run().ok();
     assert_eq!(second.update(&first), 0);
 
     first.operate("mkdir /third");
@@ -116,5 +117,5 @@ fn encoded_files_and_the_deepest_paths_pass_along_a_chain() {
         .run()
         .fails(4, &["overlaps with the mirror projects"]);
     assert!(first.operate("cat /third/cold/file").stdout == encoded);
-    assert_eq!(first.operate(&format!("cat /third{deep}")).stdout, large[..5]);
+    assert!(first.operate(&format!("cat /third{deep}")).stdout == large[..1_000_000]);
 }
