@@ -12,8 +12,8 @@ use gabion_protocol::text::printable;
 
 use crate::{Client, Error, FsPath};
 
-/// The most former paths that are searched.
-const FORMER_PATHS_MAX: usize = 64;
+/// The most former paths that are searched. In a versioned directory, each save through a temporary name adds one.
+const FORMER_PATHS_MAX: usize = 1024;
 
 /// What [`list`] returns.
 #[derive(Debug, Clone)]
@@ -60,6 +60,8 @@ pub async fn list(client: &Client, path: &FsPath, options: &Options) -> Result<H
     let mut waiting = VecDeque::from([(FormerName { path, until }, HistoryPart::Snapshots(None))]);
     // Several paths can lead to the same state.
     let mut seen = BTreeSet::new();
+    // A file can have had a path twice, so each one comes with the revision up to which it is searched.
+    let mut searched = BTreeMap::new();
     while let Some((name, part)) = waiting.pop_front() {
         let is_former = name.until != u64::MAX;
         let is_about_present = matches!(part, HistoryPart::Snapshots(_));
@@ -70,6 +72,7 @@ pub async fn list(client: &Client, path: &FsPath, options: &Options) -> Result<H
             page => page?,
         };
         if history.paths.is_empty() {
+            searched.insert(resolved.clone(), u64::MAX);
             history.paths.push(resolved);
         }
         examined += page.states.len();
@@ -81,15 +84,18 @@ pub async fn list(client: &Client, path: &FsPath, options: &Options) -> Result<H
         // What has left a former path after the rename is another file, and so are its earlier names.
         let kept = page.kept_names.into_iter().filter(|(left, _)| *left <= name.until);
         for former in page.former_names.into_iter().chain(kept.map(|(_, former)| former)) {
-            let is_new = former.until <= name.until && !history.paths.contains(&former.path);
-            if is_new && history.paths.len() <= FORMER_PATHS_MAX {
+            let is_new = former.until <= name.until && searched.get(&former.path) < Some(&former.until);
+            if is_new && history.paths.len() > FORMER_PATHS_MAX {
+                history.is_cut = true;
+            } else if is_new {
+                searched.insert(former.path.clone(), former.until);
                 history.paths.push(former.path.clone());
                 waiting.push_back((former, HistoryPart::Snapshots(None)));
             }
         }
         // Another file has used this name before, and its states belong to the path where it went.
         for (ino, path) in page.moved_away {
-            if is_former && !history.paths.contains(&path) {
+            if is_former && !searched.contains_key(&path) {
                 page.states.retain(|state| state.metadata.entry.ino != ino);
             }
         }

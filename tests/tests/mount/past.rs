@@ -164,3 +164,40 @@ fn the_history_leaves_out_an_earlier_file_at_a_former_path_unless_it_became_a_ba
         done"#,
     );
 }
+
+#[test]
+fn the_history_follows_a_file_through_saves_and_further_renames() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    Mount::start(&cluster, &[]).run(
+        r#"save() { mv $1 $1~; echo edited > $1; }
+        # Changes d/f, and requires that the history of the last path brings back its first content.
+        try() {
+            at=/$top/$((++count)); mkdir -p $M$at/d; cd $M$at; echo one > d/f; echo second > d/f; eval "$1"
+            eval "$(gabion history $at/$2 | grep ' 4 B ' | grep -o 'gabion .*')"; [ $(gabion cat $at/$2) = one ]
+        }
+        count=0
+        for top in plain versioned; do
+            mkdir $M/$top; [ $top = plain ] || gabion versions enable /$top
+            try 'mv d/f d/g; save d/g' d/g
+            try 'mv d/f d/g; save d/g; rm d/g~; mv d/g d/h' d/h
+            try 'mv d/f d/g; sed -i s/s/S/ d/g; mv d/g d/h; mv d e' e/h
+            try 'mv d/f d/g; for _ in $(seq 20); do sed -i s/s/S/ d/g; done' d/g
+            try 'mv d/f d/g; mv d/g d/f; echo the-third > d/f; echo latest > d/f; mv d e' e/f
+            gabion history $at/e/f > $L/history; grep ' 10 B ' $L/history
+        done
+        top=plain; try 'gabion versions enable $at/d; echo the-third > d/f; mv d/f d/g; mv d e' e/g
+        gabion history $at/e/g > $L/history; grep ' 7 B ' $L/history"#,
+    );
+}
+
+#[test]
+fn the_history_leaves_out_the_versions_behind_a_symlink_at_a_former_path() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    Mount::start(&cluster, &[]).run(
+        r#"mkdir -p v/{current,new}; gabion versions enable /v; cd v; echo one > new/other; echo two > new/other
+        mv current old; ln -s new current; echo one > old/own; echo two > old/own
+        gabion history /v/old > $L/history; grep own $L/history; [ -z "$(grep other $L/history)" ]"#,
+    );
+}

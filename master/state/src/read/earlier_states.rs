@@ -33,8 +33,6 @@ use crate::store::tx::if_allowed;
 const EXAMINED_MAX: usize = 250;
 /// A page ends once its states have this many encoded bytes.
 const PAGE_BYTES: usize = 48 << 10;
-/// The most former names in a page.
-const FORMER_NAMES_MAX: usize = 16;
 
 /// Returns the page of the history of `path` that begins at `part`, and the path without symlinks. Nothing need be at that path.
 ///
@@ -61,7 +59,11 @@ pub fn page(rows: &dyn Rows, path: &FsPath, part: &HistoryPart) -> Result<(FsPat
             directory,
             after,
             is_after_marker,
-        } => search.versions(is_below, directory.as_ref(), after, is_after_marker)?,
+        } => {
+            let next = search.versions(is_below, directory.as_ref(), after, is_after_marker)?;
+            search.follow_versioned_directory()?;
+            next
+        }
         HistoryPart::VersionedDirectories(after) => search.versioned_directories(after.as_ref())?,
         HistoryPart::PathAt(ino, at_ms) => search.path_at(ino, at_ms).map(|()| None)?,
         HistoryPart::GrantedInodes => {
@@ -133,24 +135,25 @@ impl Search<'_> {
         self.page.states.push(state);
     }
 
-    fn add_former_name(&mut self, former: FormerName) {
-        let known = &mut self.page.former_names;
-        let covers = |other: &FormerName| other.path == former.path && other.until >= former.until;
-        if known.len() < FORMER_NAMES_MAX
-            && !known.iter().any(covers)
-            && paths::allows(self.rows, Need::READ, &former.path)
-        {
-            known.push(former);
-        }
-    }
-
     fn add_kept_name(&mut self, revision: u64, former: FormerName) {
         let known = &mut self.page.kept_names;
         if let Some(index) = known.iter().position(|(_, other)| *other == former) {
             known[index].0 = known[index].0.min(revision);
-        } else if known.len() < FORMER_NAMES_MAX && paths::allows(self.rows, Need::READ, &former.path) {
+        } else if self.bytes < 2 * PAGE_BYTES && paths::allows(self.rows, Need::READ, &former.path) {
+            // The limit leaves room for the names of the state that fills the page.
+            self.bytes += encode(&former).len();
             known.push((revision, former));
         }
+    }
+
+    /// Continues the history under the paths that `file` had before it became a backup of the path, if it is one.
+    fn follow_backup(&mut self, file: Ino) -> Result<(), RowsError> {
+        if let Some((left, names)) = former_names::of_backup(self.rows, file, self.path)? {
+            for former in names {
+                self.add_kept_name(left, former);
+            }
+        }
+        Ok(())
     }
 
     /// Notes where `file` has gone from the path. The inode `state` has its earlier content.
@@ -183,6 +186,7 @@ impl Search<'_> {
             }
             if let Some(file) = place.inode.last_place().and_then(|last| last.original) {
                 self.note_move(place.ino, file)?;
+                self.follow_backup(file)?;
             }
         } else {
             let above = self.trace.names.len().min(self.trace.inodes.len());
@@ -191,44 +195,17 @@ impl Search<'_> {
         self.describe(place, path, sides).map(Some)
     }
 
-    /// Adds the paths that the renames of the live inode, and of the directories above it, have led away from.
-    fn trace_renames(&mut self) -> Result<(), RowsError> {
-        let mut earlier = Vec::new();
-        for (depth, ino) in self.trace.inodes.clone().into_iter().enumerate().rev() {
-            let (inode, renamed) = (
-                key::require(self.rows, &InodeKey(ino))?,
-                entries::prefix(self.path, depth),
-            );
-            let (path, until) = (self.path.clone(), u64::MAX);
-            let mut later = vec![FormerName { path, until }];
-            later.extend(
-                self.page
-                    .former_names
-                    .iter()
-                    .filter(|later| renamed.holds(&later.path))
-                    .cloned(),
-            );
-            let moved_to = |top: FormerName| {
-                Vec::from_iter(later.iter().filter_map(|later| {
-                    let mut below = later.path.names().skip(depth);
-                    let path = below.try_fold(top.path.clone(), |path, name| path.join(name)).ok()?;
-                    let until = top.until.min(later.until);
-                    Some(FormerName { path, until })
-                }))
-            };
-            for former in inode.former_names().iter().rev() {
-                let (path, until) = (former.path.clone(), former.until);
-                for name in moved_to(FormerName { path, until }) {
-                    self.add_former_name(name);
-                }
-                for top in former_names::of_place(self.rows, former)? {
-                    earlier.extend(moved_to(top));
-                }
+    /// Versions move with their versioned directory, so this adds the former paths once more, below the present path of that.
+    fn follow_versioned_directory(&mut self) -> Result<(), RowsError> {
+        let Some(slot) = Slot::of(self.rows, self.path)? else {
+            return Ok(());
+        };
+        let live = former_names::of_live(self.rows, self.path, &self.trace.inodes)?;
+        let live = live.into_iter().map(|former| (u64::MAX, former));
+        for (left, former) in live.chain(self.page.kept_names.clone()) {
+            if let Some(moved) = former_names::moved_with(self.rows, slot.root, &former)? {
+                self.add_kept_name(left, moved);
             }
-        }
-        // These come last, because a page has room for only a few names.
-        for name in earlier {
-            self.add_former_name(name);
         }
         Ok(())
     }
@@ -252,7 +229,7 @@ impl Search<'_> {
 
     fn snapshots(&mut self, after: Option<SnapshotAfter>) -> Result<HistoryPart, RowsError> {
         if after.is_none() {
-            self.trace_renames()?;
+            self.page.former_names = former_names::of_live(self.rows, self.path, &self.trace.inodes)?;
         }
         let (rows, mut examined) = (self.rows, 0);
         let after = after.map(|SnapshotAfter { root, name }| SnapshotKey { root, name });
@@ -396,9 +373,19 @@ impl Search<'_> {
                     && paths::allows(rows, Need::READ, &row.path)
                     && let Some(removal) = key::get(rows, &TrashKey(removed.ino))?.filter(|kept| kept.deadline > now)
                 {
+                    if !paths::hides(rows, &removal)? {
+                        self.follow_backup(removed.ino)?;
+                    }
                     self.add_trashed(Store::Trash(removed.ino), removed.ino, row.path, removal)?;
                 }
             }
+        }
+        // Some editors leave the backup in place.
+        if let Ok(backup) = FsPath::parse(&format!("{}~", self.path))
+            && paths::allows(rows, Need::READ, &backup)
+            && let Some(ino) = lookup::descend(rows, Ino::ROOT, backup.names(), None)?
+        {
+            self.follow_backup(ino)?;
         }
         Ok(())
     }
@@ -430,6 +417,10 @@ impl Search<'_> {
         mut after: Option<String>,
         mut is_after_marker: bool,
     ) -> Result<Option<HistoryPart>, RowsError> {
+        // The listing would follow a symlink, and return the versions of another directory.
+        if is_below && key::require(self.rows, &InodeKey(self.trace.last()))?.is_symlink() {
+            return Ok(None);
+        }
         let mut following = (!is_below).then(|| first_versions(true, None));
         let (directory, name) = match self.path.parent_and_name() {
             _ if is_below && Slot::of_directory(self.rows, self.path)?.is_some() => (self.path.clone(), ""),
