@@ -82,7 +82,6 @@ impl Master {
                     "{name} is revoked, and that name cannot be used again"
                 )));
             }
-            let is_refused = old.as_ref().is_some_and(|pin| pin.is_refused);
             let old = old.map(|pin| pin.account);
             let subject = request
                 .subject
@@ -103,11 +102,20 @@ impl Master {
             plan.changes.push(format!(
                 "the account {subject} at {issuer} gets the name {name}, with its grants and its files"
             ));
-            let former = old.map_or_else(String::new, |old| {
-                format!(", and the account {} at {} loses that name", old.subject, old.issuer)
-            });
-            plan.warnings
-                .push(format!("the sessions, links and S3 keys that {name} owns end{former}"));
+            let (asked, new) = (person.clone(), account.clone());
+            let replaced = read_many(self.view().await?, move |view| Ok(name_pins::replaced(view, &asked, &new)?));
+            let replaced = replaced.await?;
+            if old.is_none() {
+                plan.warnings
+                    .push(format!("the sessions, links and S3 keys that {name} owns end"));
+            }
+            for (user, pin) in &replaced {
+                plan.warnings.push(format!(
+                    "the sessions, links and S3 keys that {} owns end, and the account {} at {} loses that name",
+                    user.id, pin.account.subject, pin.account.issuer
+                ));
+            }
+            let is_refused = replaced.iter().any(|(_, pin)| pin.is_refused);
             plan.warnings.push(describe_other_keys(name, is_refused));
             commands.push(Command::PinName {
                 by: operator.holder(),

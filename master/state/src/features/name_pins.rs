@@ -122,15 +122,7 @@ pub(crate) fn assign(
     if keys::restriction(tx.rows(), by)?.is_revoked {
         return Err(Refusal::KeyRevoked { key: by.clone() }.into());
     }
-    // Modes and ACLs know only the name, so the former account must lose it everywhere. Other consoles may still use a former issuer.
-    let former = delegates::pin(tx.rows(), person)?.map(|pin| pin.account);
-    let former = former.filter(|former| former.issuer == account.issuer);
-    let mut ended = move_to(tx, person, account)?;
-    for (user, pin) in delegates::all_pins(tx.rows(), person)? {
-        if former.as_ref() == Some(&pin.account) {
-            ended.extend(move_to(tx, &user, account)?);
-        }
-    }
+    let ended = move_to(tx, person, account)?;
     if ended.is_empty() {
         return Ok(Outcome::Done);
     }
@@ -140,24 +132,45 @@ pub(crate) fn assign(
     events::record(tx, event, &HealthChange::Nothing)
 }
 
+/// Returns the pins that end if the name of `person` goes to `account`. Modes and ACLs know only the name, so another account of the
+/// same issuer loses it at every console. The other consoles may still use a former issuer.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn replaced(
+    rows: &dyn Rows,
+    person: &Identity,
+    account: &ProviderAccount,
+) -> Result<Vec<(Identity, AccountPin)>, RowsError> {
+    let mut pins = delegates::all_pins(rows, person)?;
+    pins.retain(|(user, pin)| pin.account != *account && (user == person || pin.account.issuer == account.issuer));
+    Ok(pins)
+}
+
 /// Gives the name of `person` to `account`, and returns the owners whose S3 keys end with that. There are none if nothing changes.
 pub(crate) fn move_to(
     tx: &mut Tx<'_>,
     person: &Identity,
     account: &ProviderAccount,
 ) -> Result<BTreeSet<Identity>, ApplyError> {
-    let mut ended = match delegates::pin(tx.rows(), person)? {
-        Some(old) if old.account == *account => return Ok(BTreeSet::new()),
-        // The keys that wait for the former account must not resume for the new one.
-        Some(old) if old.is_refused => owners::same_person(tx.rows(), person)?,
-        _ => BTreeSet::new(),
+    let former = replaced(tx.rows(), person, account)?;
+    // The keys that wait for the former account must not resume for the new one.
+    let mut ended = match former.iter().any(|(_, pin)| pin.is_refused) {
+        true => owners::same_person(tx.rows(), person)?,
+        false => BTreeSet::new(),
     };
-    ended.insert(person.clone());
-    let since = end_sessions(tx, person)?;
+    let mut users = Vec::from_iter(former.into_iter().map(|(user, _)| user));
+    if delegates::pin(tx.rows(), person)?.is_none() {
+        users.push(person.clone());
+    }
+    ended.extend(users.iter().cloned());
     for owner in &ended {
         owners::end_credentials(tx, owner)?;
     }
-    store(tx, person, account, since, false)?;
+    for user in &users {
+        let since = end_sessions(tx, user)?;
+        store(tx, user, account, since, false)?;
+    }
     Ok(ended)
 }
 

@@ -252,7 +252,8 @@ pub(crate) struct KeyRevoke {
 #[command(after_help = "\
 A name is pinned to the first account that signs in with it, and the console refuses any other. With
 this command, another account gets the name, with its grants and its files. The sessions, links and
-S3 keys of the name end.
+S3 keys that KEY/USER owns end. A client key USER keeps working. So do the S3 keys that USER owns,
+which by default include the S3 key USER, unless the provider refuses the former account.
 
 Examples:
   # Give a name to the account that the console has refused

@@ -273,9 +273,8 @@ fn a_name_keeps_its_account_at_a_console_with_another_key() {
         event: note("KEYS_CHANGED", "changed", 1),
     };
     machine.apply(&pin).0.unwrap();
-    assert_eq!(subject_after_sign_in(&mut machine, "new/ann", "1"), "3");
-    for subject in ["1", "3"] {
-        assert_eq!(subject_after_sign_in(&mut machine, "third/ann", subject), "");
+    for name in ["new/ann", "third/ann", "web/ann"] {
+        assert_eq!(subject_after_sign_in(&mut machine, name, "1"), "3");
     }
     machine.check();
 }

@@ -100,6 +100,10 @@ fn assign(world: &mut World, person: Identity, subject: &str) {
     world.machine.apply(&command).0.unwrap();
 }
 
+fn pinned(world: &World, person: &Identity) -> Option<ProviderAccount> {
+    name_pins::state(&world.machine.rows, person).unwrap().account
+}
+
 /// Returns two sites whose mirror is a bucket.
 fn with_bucket() -> (World, World) {
     let (mut home, mut away) = sites();
@@ -229,6 +233,22 @@ fn a_name_keeps_its_account_and_an_account_that_has_ended_at_either_site_does_no
     record(&mut home, identity("web/bob"), "bob", Verdict::Confirmed);
     record(&mut home, identity("web/kim"), "stranger", Verdict::Confirmed);
     assert_eq!(pins(&home, identity), ["second ann", "", "", "", "kim"]);
+}
+
+#[test]
+fn a_failback_takes_a_name_from_its_former_account_at_a_console_outside_the_mirror() {
+    let (mut home, mut away) = with_console();
+    home.machine.change_keys(grant("lab", "/out", Write));
+    for name in ["lab/ann", "web/ann"] {
+        record(&mut home, identity(name), "first", Verdict::Confirmed);
+    }
+    away.follow_with_items(&mut home, 1);
+    away.act(MirrorAction::Promote).unwrap();
+    assign(&mut away, guest("web/ann"), "second");
+    home.return_from(&mut away);
+    assert_eq!(pinned(&home, &identity("lab/ann")), Some(account("")));
+    assign(&mut home, identity("web/ann"), "second");
+    assert_eq!(pinned(&home, &identity("lab/ann")), Some(account("second")));
 }
 
 #[test]
