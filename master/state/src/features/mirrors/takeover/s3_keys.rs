@@ -18,7 +18,7 @@ use crate::cluster::events;
 use crate::history::lookup;
 use crate::migrate::s3_keys::make_void;
 use crate::namespace::names;
-use crate::store::key::{self, Rehearsal, S3PathKey, Takeover, TakeoverKey};
+use crate::store::key::{self, KeyUsesKey, Rehearsal, S3PathKey, Takeover, TakeoverKey};
 use crate::store::reply::Refusal;
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::{ApplyError, Tx, if_allowed};
@@ -227,7 +227,7 @@ pub(in crate::features) fn are_expected(rows: &dyn Rows, s3_root: &FsPath) -> Re
 }
 
 /// Extends the `owner` of a key that this site stores at `s3_root` to their namesake at the other site, if the key is for that site's
-/// buckets. As for grants, the name means only this site's person if they have a client key here.
+/// buckets. As for grants, the name means only this site's person if they have used a client key here.
 pub(in crate::features) fn share_owner(
     rows: &dyn Rows,
     s3_root: &FsPath,
@@ -239,13 +239,14 @@ pub(in crate::features) fn share_owner(
         && guest_home(&person.id).is_none()
     {
         let key_name = split_delegate(&person.id).map_or(person.id.as_str(), |(issuer, _)| issuer);
+        let is_local = key::get(rows, &KeyUsesKey(owners::client(key_name)))?.is_some();
+        let top = match scope {
+            S3Scope::Bucket(bucket) => s3_root.join(bucket).unwrap_or_else(|_| s3_root.clone()),
+            _ => s3_root.clone(),
+        };
         for (row, takeover) in table::all(rows)? {
-            let Roots { promoted, bucket, .. } = roots(rows, &row, &takeover)?;
-            if takeover.accepts_keys
-                && promoted.as_ref() == Some(s3_root)
-                && bucket.is_none_or(|bucket| *scope == S3Scope::Bucket(bucket))
-                && owners::known_namesake(rows, key_name)?.is_none()
-            {
+            let is_mirrored = lookup::parsed_path_of(rows, row.root)?.is_some_and(|path| path.holds(&top));
+            if takeover.accepts_keys && is_mirrored && !is_local {
                 let (here, there) = (person.clone(), person.as_guest(takeover.cluster));
                 return Ok(match &owner {
                     S3Owner::Joint { creator, .. } => {

@@ -3,7 +3,7 @@
 use gabion_protocol::access::Right::{Read, Write};
 use gabion_protocol::keys::{Identity, Role, Secret};
 use gabion_protocol::messages::master::{
-    KeyChange, ListedS3Key, ProviderAccount, S3Key, S3KeyChange, S3Owner, S3Scope, StoredS3Key, Verdict,
+    ConnectionKind, KeyChange, KeyUse, ListedS3Key, ProviderAccount, S3Key, S3KeyChange, S3Owner, S3Scope, StoredS3Key, Verdict,
 };
 use gabion_state::events::note;
 use gabion_state::reply::MirrorRefusal;
@@ -278,23 +278,36 @@ fn s3_keys_and_service_accounts_end_with_their_owner_at_both_sites() {
 
 #[test]
 fn an_s3_key_that_the_second_site_adds_ends_with_the_guest_of_that_name() {
-    let (mut home, mut away) = with_bucket();
-    away.follow_with_items(&mut home, 2);
-    away.act(MirrorAction::Promote).unwrap();
-    // This `eve` is another person.
-    away.machine.change_keys(grant("eve", "/out", Write));
-    for name in ["ann", "bob", "eve", "kim"] {
-        away.add_s3_key(name, S3Owner::Person(identity(name)));
-    }
-    record(&mut away, guest("web/ann"), "ann", Verdict::Refused);
-    assert_eq!(away.s3_key_names(), ["bob", "eve", "kim"]);
+    // The second takeover leaves the first site's S3 keys out.
+    for (mut home, mut away) in [with_bucket(), sites()] {
+        away.follow_with_items(&mut home, 2);
+        away.act(MirrorAction::Promote).unwrap();
+        away.machine.change_keys(grant("bob", "/m/a", Write));
+        // This `eve` is another person.
+        let used = KeyUse {
+            time_ms: 1,
+            address: "h".to_owned(),
+            kind: ConnectionKind {
+                level: 6,
+                root: 1,
+                is_encrypted: false,
+            },
+        };
+        let command = Command::KeysUsed(vec![(identity("eve"), used)]);
+        away.machine.apply(&command).0.unwrap();
+        for name in ["ann", "bob", "eve", "kim"] {
+            away.add_s3_key(name, S3Owner::Person(identity(name)));
+        }
+        record(&mut away, guest("web/ann"), "ann", Verdict::Refused);
+        assert_eq!(away.s3_key_names(), ["bob", "eve", "kim"]);
 
-    home.reverse(&away);
-    home.complete(&away);
-    home.revoke("bob");
-    home.revoke("eve");
-    home.follow_with_items(&mut away, 2);
-    assert_eq!(away.s3_key_names(), ["eve", "kim"]);
+        home.reverse(&away);
+        home.complete(&away);
+        home.revoke("bob");
+        home.revoke("eve");
+        home.follow_with_items(&mut away, 2);
+        assert_eq!(away.s3_key_names(), ["eve", "kim"]);
+    }
 }
 
 #[test]
