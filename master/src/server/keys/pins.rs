@@ -103,7 +103,9 @@ impl Master {
                 "the account {subject} at {issuer} gets the name {name}, with its grants and its files"
             ));
             let (asked, new) = (person.clone(), account.clone());
-            let replaced = read_many(self.view().await?, move |view| Ok(name_pins::replaced(view, &asked, &new)?));
+            let replaced = read_many(self.view().await?, move |view| {
+                Ok(name_pins::replaced(view, &asked, &new)?)
+            });
             let replaced = replaced.await?;
             if old.is_none() {
                 plan.warnings

@@ -108,8 +108,10 @@ fn store(tx: &mut Tx<'_>, row: &TakeoverKey, takeover: &Takeover) {
     tx.set(row, is_needed.then_some(takeover));
 }
 
-/// Forgets the secret and all items. The settings that a promotion has installed stay.
+/// Forgets the secret and all items. The settings that a promotion has installed stay. So do this site's withdrawals, which a later
+/// takeover must not undo.
 fn clear(tx: &mut Tx<'_>, row: &TakeoverKey, takeover: &mut Takeover) -> Result<(), RowsError> {
+    let remains = guests::remains(tx.rows(), row, takeover)?;
     for kind in ItemKind::ALL {
         for (item_row, taken) in table::items(tx.rows(), row, kind)? {
             if kind == ItemKind::Key {
@@ -125,6 +127,12 @@ fn clear(tx: &mut Tx<'_>, row: &TakeoverKey, takeover: &mut Takeover) -> Result<
         takeover.is_active,
         takeover.had_round,
     ) = (0, false, false, false);
+    if tx.is_upgraded() {
+        for (place, taken) in &remains {
+            tx.put(place, taken);
+        }
+        (takeover.items, takeover.was_source) = (remains.len() as u64, false);
+    }
     Ok(())
 }
 
@@ -171,15 +179,7 @@ pub(in crate::features::mirrors) fn follow_role(
         MirrorAction::Remove if is_paired != Some(false) => {
             // After a promotion, the teams depend on their keys even if the other site never returns.
             if !takeover.is_active {
-                // A resynchronisation removes the mirror, and must not undo a withdrawal.
-                let remains = guests::remains(tx.rows(), &row, &takeover)?;
                 clear(tx, &row, &mut takeover)?;
-                if tx.is_upgraded() {
-                    for (place, taken) in &remains {
-                        tx.put(place, taken);
-                    }
-                    (takeover.items, takeover.was_source) = (remains.len() as u64, false);
-                }
             }
             (takeover.pairing, takeover.rehearsal) = (None, None);
         }

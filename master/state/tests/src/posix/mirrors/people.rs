@@ -3,7 +3,8 @@
 use gabion_protocol::access::Right::{Read, Write};
 use gabion_protocol::keys::{Identity, Role, Secret};
 use gabion_protocol::messages::master::{
-    ConnectionKind, KeyChange, KeyUse, ListedS3Key, ProviderAccount, S3Key, S3KeyChange, S3Owner, S3Scope, StoredS3Key, Verdict,
+    ConnectionKind, KeyChange, KeyUse, ListedS3Key, ProviderAccount, S3Key, S3KeyChange, S3Owner, S3Scope, StoredS3Key,
+    Verdict,
 };
 use gabion_state::events::note;
 use gabion_state::reply::MirrorRefusal;
@@ -181,6 +182,41 @@ fn a_withdrawal_at_the_target_outlasts_a_time_in_which_the_console_has_no_grant(
         away.follow_with_items(&mut home, 1);
     }
     away.act(MirrorAction::Promote).unwrap();
+    let rights = ["/m/a", "/m/b"].map(|at| away.right(&guest("web/ann"), at));
+    assert_eq!(rights, [Some(Write), None]);
+}
+
+#[test]
+fn a_pin_and_a_withdrawal_at_the_target_outlast_a_pause_of_the_console_or_the_takeover() {
+    let (mut home, mut away) = with_console();
+    record(&mut home, identity("web/ann"), "first", Verdict::Confirmed);
+    away.follow_with_items(&mut home, 1);
+    assign(&mut away, guest("web/ann"), "second");
+    let withdraw = |name: &str, at: &str| KeyChange::Withdraw {
+        names: vec![name.to_owned()],
+        path: path(at),
+    };
+    away.machine.change_keys(withdraw("web/ann", "/m/b"));
+    for change in [withdraw("web", "/"), grant("web", "/", Write)] {
+        home.machine.change_keys(change);
+        away.follow_with_items(&mut home, 1);
+    }
+    assert_eq!(pinned(&away, &guest("web/ann")), Some(account("second")));
+
+    let pair = TakeoverAction::Pair {
+        secret: Secret([9; 32]),
+        accepts_keys: true,
+        s3: None,
+        excluded: Vec::new(),
+    };
+    for action in [TakeoverAction::Unpair, pair] {
+        away.act(takeover(action)).unwrap();
+        away.machine.check();
+    }
+    away.follow_with_items(&mut home, 1);
+    away.act(MirrorAction::Promote).unwrap();
+    assert_eq!(pinned(&away, &guest("web/ann")), Some(account("second")));
+    away.join(guest("web/ann"), "staff");
     let rights = ["/m/a", "/m/b"].map(|at| away.right(&guest("web/ann"), at));
     assert_eq!(rights, [Some(Write), None]);
 }
