@@ -172,6 +172,17 @@ pub(super) fn remains(
             found.push((place, taken));
         }
     }
+    for (place, old) in table::items(rows, row, ItemKind::S3Key)? {
+        if let Some((number, _)) = old.item.as_ref().and_then(Item::s3_key).filter(|_| old.is_withdrawn) {
+            let text = Secret(Vec::new());
+            let taken = Taken {
+                item: Some(Item::S3Key { number, text }),
+                is_withdrawn: true,
+                ..Taken::default()
+            };
+            found.push((place, taken));
+        }
+    }
     Ok(found)
 }
 

@@ -172,8 +172,11 @@ fn replace(
         guests::update(tx, takeover, &place.name, change, &before.withheld)?;
     }
     let waits = current != new;
+    // An S3 key keeps its number when it changes, and a row that has outlasted its takeover has nothing else.
+    let [was, is] = [&before.item, &new].map(|item| item.as_ref().and_then(Item::s3_key).map(|(number, _)| number));
+    let is_same = was == is && (tx.is_upgraded() || is_same_s3_key(before.item.as_ref(), new.as_ref()));
     let taken = Taken {
-        is_withdrawn: before.is_withdrawn && is_same_s3_key(before.item.as_ref(), new.as_ref()),
+        is_withdrawn: before.is_withdrawn && is_same,
         item: new,
         awaits: waits.then_some(awaited),
         former: current.filter(|_| waits),

@@ -47,7 +47,7 @@ impl World {
                 }
                 S3Owner::Key { .. } => S3Scope::OwnPolicy,
             },
-            value: Secret(Vec::new()),
+            value: Secret(vec![1]),
             owner: Some(owner),
         };
         let (name, replaces) = (name.to_owned(), None);
@@ -448,6 +448,30 @@ fn an_s3_key_that_gets_another_owner_outlasts_the_former_one_at_both_sites() {
     home.follow_with_items(&mut away, 2);
     assert_eq!(away.s3_key_names(), ["a", "b"]);
     assert_eq!(home.s3_key_names(), ["a", "b"]);
+}
+
+#[test]
+fn an_s3_key_that_a_pin_has_ended_at_the_target_does_not_return_with_a_new_takeover() {
+    let (mut home, mut away) = with_bucket();
+    home.machine.change_keys(grant("web", "/", Write));
+    for name in ["ann", "bob"] {
+        home.add_s3_key(name, S3Owner::Person(identity(&format!("web/{name}"))));
+    }
+    away.follow_with_items(&mut home, 2);
+    assign(&mut away, guest("web/ann"), "second");
+    let pair = TakeoverAction::Pair {
+        secret: Secret([9; 32]),
+        accepts_keys: true,
+        s3: Some(S3Place::Parent),
+        excluded: Vec::new(),
+    };
+    for action in [TakeoverAction::Unpair, pair] {
+        away.act(takeover(action)).unwrap();
+        away.machine.check();
+    }
+    away.follow_with_items(&mut home, 2);
+    away.act(MirrorAction::Promote).unwrap();
+    assert_eq!(away.s3_key_names(), ["bob"]);
 }
 
 #[test]
