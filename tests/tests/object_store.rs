@@ -142,6 +142,11 @@ fn the_parts_of_a_store_inside_a_bucket_are_no_objects() {
     };
     assert_eq!(prefixes(""), "lake/");
     assert_eq!(prefixes("&max-keys=1"), "lake/");
+    // The first pages of this group hold only parts.
+    s3.request("PUT", "/data/.used").body("object").ok();
+    let grouped = s3.request("GET", "/data?delimiter=u&max-keys=1").ok();
+    assert_eq!(grouped.all("Prefix").concat(), ".u");
+    s3.request("DELETE", "/data/.used").ok();
     s3.request("DELETE", "/data/lake/done").ok();
 
     let path = format!("/data/{lookalike}");

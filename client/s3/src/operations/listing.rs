@@ -409,8 +409,10 @@ async fn keys(
     while let Some(cursor) = next {
         let position = split_version_position(&cursor).filter(|_| detail == Detail::History);
         let key = position.map_or(cursor.as_str(), |(key, _)| key);
-        // The rest of a group is skipped, not read.
-        let group_end = selection.group_of(key).map(|group| format!("{group}{}", char::MAX));
+        // The rest of a group is skipped once the group is listed. Until then, an object may follow its hidden keys.
+        let reached = keys.last().map_or(after, |last| last.key.as_str());
+        let listed_group = selection.group_of(key).filter(|group| *group <= reached);
+        let group_end = listed_group.map(|group| format!("{group}{}", char::MAX));
         let page = list(cursor.max(group_end.unwrap_or_default())).await?;
         for mut listed in without_parts(bucket, page.versions, detail).await? {
             if let Some(group) = selection.group_of(&listed.key) {
