@@ -119,8 +119,12 @@ fn delete(tx: &mut Tx<'_>, slot: &Slot, found: &Found, bypass_governance: bool) 
 
 /// Finishes the deletion of a version that S3 sees, at a path whose `newest` version it does not see.
 fn delete_among_hidden(tx: &mut Tx<'_>, slot: &Slot, deleted: &Found, newest: &Found) -> Result<(), ApplyError> {
-    let old = slot.old_versions(tx.rows(), PASSED_VERSIONS_MAX)?;
+    let old = slot.old_versions(tx.rows(), None, PASSED_VERSIONS_MAX)?;
     let (hidden, rest) = old.split_at(old.iter().take_while(|found| found.is_hidden).count());
+    // A file beyond the search could not become current, although S3 would list it as the latest version.
+    if hidden.len() == PASSED_VERSIONS_MAX && deleted.version.is_marker && may_cover_file(tx, slot, deleted)? {
+        return Err(VersionRefusal::PathTaken.into());
+    }
     let is_uncovered = |file: &&Found| !file.version.is_marker && file.version.number < deleted.version.number;
     match rest.first().filter(is_uncovered) {
         Some(_) if !newest.version.is_old => Err(VersionRefusal::PathTaken.into()),
@@ -140,6 +144,13 @@ fn delete_among_hidden(tx: &mut Tx<'_>, slot: &Slot, deleted: &Found, newest: &F
         }
         None => Ok(()),
     }
+}
+
+/// Returns whether the version that S3 sees below `marker` is a file, or is too far away to tell.
+fn may_cover_file(tx: &Tx<'_>, slot: &Slot, marker: &Found) -> Result<bool, RowsError> {
+    let older = slot.old_versions(tx.rows(), Some(marker.version.number), PASSED_VERSIONS_MAX)?;
+    let next = older.iter().find(|found| !found.is_hidden);
+    Ok(next.map_or(older.len() == PASSED_VERSIONS_MAX, |found| !found.version.is_marker))
 }
 
 fn require(tx: &Tx<'_>, path: &FsPath, id: Option<VersionId>) -> Result<Found, ApplyError> {

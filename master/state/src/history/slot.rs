@@ -221,11 +221,16 @@ impl Slot {
 
     /// Returns the newest version in the archive.
     pub(crate) fn newest_old(&self, rows: &dyn Rows) -> Result<Option<Found>, RowsError> {
-        Ok(self.old_versions(rows, 1)?.pop())
+        Ok(self.old_versions(rows, None, 1)?.pop())
     }
 
-    /// Returns at most `limit` versions in the archive, the newest first.
-    pub(crate) fn old_versions(&self, rows: &dyn Rows, limit: usize) -> Result<Vec<Found>, RowsError> {
+    /// Returns at most `limit` versions in the archive, the newest first. They are `below` a number, if that is given.
+    pub(crate) fn old_versions(
+        &self,
+        rows: &dyn Rows,
+        below: Option<u64>,
+        limit: usize,
+    ) -> Result<Vec<Found>, RowsError> {
         let (above, name) = match self.key().rsplit_once('/').unwrap_or_else(|| ("", self.key())) {
             (_, name) if self.allows_long_names && name.len() > SHORT_NAME_BYTES_MAX => (self.key(), ""),
             split => split,
@@ -235,7 +240,9 @@ impl Slot {
         };
         let prefix = DentryKey::new(directory, &format!("{name}{VERSION_SEPARATOR}")).encode();
         let mut versions = Vec::new();
-        for (_, dentry) in key::scan_prefix::<DentryKey>(rows, &prefix, limit)? {
+        let position = below.map(|number| self.position(number));
+        let after = position.and_then(|position| Some(DentryKey::new(directory, position.rsplit('/').next()?)));
+        for (_, dentry) in key::scan_after(rows, &prefix, after.as_ref(), limit)? {
             versions.extend(read(rows, Some(dentry.ino), None)?);
         }
         Ok(versions)

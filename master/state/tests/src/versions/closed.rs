@@ -335,6 +335,29 @@ fn deleting_a_marker_brings_back_a_file_from_below_the_versions_of_a_symlink() {
 }
 
 #[test]
+fn a_marker_stays_while_its_file_is_below_too_many_versions_of_a_symlink() {
+    for at in ["/v/a".to_owned(), format!("/v/d/{}", "n".repeat(250))] {
+        let mut world = World::upgraded();
+        world.put(&at, b"1").unwrap();
+        for _ in 0..2 {
+            world.act(&at, EditAction::Version(VersionAction::AddMarker)).unwrap();
+        }
+        for _ in 0..300 {
+            world.symlink(&at, "old");
+        }
+        world.act(&at, EditAction::MoveToTrash).unwrap();
+        let [upper, lower, file] = <[_; 3]>::try_from(world.ids()).unwrap().map(|(_, id)| id);
+        world.delete(&at, upper, false).unwrap();
+        assert_eq!(world.delete(&at, lower, false).unwrap_err(), ErrorCode::Conflict);
+        for id in [file, lower] {
+            world.delete(&at, id, false).unwrap();
+        }
+        world.machine.check();
+        assert!(world.ids().is_empty());
+    }
+}
+
+#[test]
 fn symlinks_and_their_versions_make_no_common_prefix() {
     let mut world = World::upgraded();
     for at in ["/v/gone/below/link", "/v/live/link", "/v/mixed/a/link"] {
