@@ -186,12 +186,13 @@ fn store(
     account: &ProviderAccount,
     since: u64,
     is_refused: bool,
-) -> Result<(), Refusal> {
+) -> Result<(), ApplyError> {
     at_most(account.issuer.len() + account.subject.len(), PROVIDER_ACCOUNT_BYTES_MAX)?;
     let pin = AccountPin {
         account: account.clone(),
         since,
         is_refused,
+        at_home: delegates::pin(tx.rows(), person)?.and_then(|old| old.at_home),
     };
     tx.put(&AccountPinKey(person.clone()), &pin);
     Ok(())

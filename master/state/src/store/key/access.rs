@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use gabion_protocol::access::DirectoryGrant;
 use gabion_protocol::ids::{Ino, SessionId, StateTime};
 use gabion_protocol::keys::Identity;
-use gabion_protocol::messages::master::{AuditEntry, DefaultAccess, KeyUse, ProviderAccount};
+use gabion_protocol::messages::master::{AuditEntry, DefaultAccess, KeyUse, ProviderAccount, Verdict};
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
 
@@ -144,6 +144,8 @@ pub struct AccountPin {
     pub since: u64,
     /// Whether the provider has refused the person, and has not confirmed them again.
     pub is_refused: bool,
+    /// The pin that the site of a guest has last sent through any mirror. Any difference from it is a change by this site.
+    pub at_home: Option<(ProviderAccount, Verdict)>,
 }
 
 /// The key that a session belongs to.

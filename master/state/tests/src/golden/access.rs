@@ -156,8 +156,9 @@ fn pins_of_names_keep_their_bytes() {
         account: account(),
         since: 2,
         is_refused: true,
+        at_home: Some((account(), Verdict::Refused)),
     };
-    assert_eq!(hex(&pin.encode()), "01016901730201");
+    assert_eq!(hex(&pin.encode()), "01016901730201010169017301");
     let refusal = Command::RecordVerdict {
         person: person(),
         account: account(),

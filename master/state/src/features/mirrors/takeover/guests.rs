@@ -19,7 +19,7 @@ use gabion_protocol::path::FsPath;
 use super::source::{Candidates, Source};
 use super::table;
 use crate::access::guest_grants::{below, relative};
-use crate::access::{delegates, granted_directories, keys, owners};
+use crate::access::{granted_directories, keys, owners};
 use crate::cluster::events;
 use crate::features::locks::holders;
 use crate::history::lookup;
@@ -162,10 +162,8 @@ pub(super) fn remains(
         let mut withheld = old.withheld;
         withheld.retain(|_, left| *left != UNREDUCED);
         withheld.extend(lost);
-        let item = overridden_pin(rows, takeover, &place.name, old.item.as_ref())?;
-        if item.is_some() || !withheld.is_empty() {
+        if !withheld.is_empty() {
             let taken = Taken {
-                item,
                 withheld,
                 ..Taken::default()
             };
@@ -184,24 +182,6 @@ pub(super) fn remains(
         }
     }
     Ok(found)
-}
-
-/// Returns the pin of `item` without its grants, if this site has given the guest's `name` to another account. Unless the row keeps
-/// that, the same pin would count as a new one when it arrives again.
-pub(super) fn overridden_pin(
-    rows: &dyn Rows,
-    takeover: &Takeover,
-    name: &str,
-    item: Option<&Item>,
-) -> Result<Option<Item>, RowsError> {
-    let Some(Item::Delegate { pin: Some(theirs), .. }) = item else {
-        return Ok(None);
-    };
-    let own = delegates::pin(rows, &holder(takeover, name))?;
-    Ok(own.filter(|own| own.account != theirs.0).map(|_| Item::Delegate {
-        grants: Vec::new(),
-        pin: Some(theirs.clone()),
-    }))
 }
 
 /// Stops withholding the grants that the item of `taken` has brought into effect unreduced.

@@ -99,7 +99,6 @@ pub(in crate::features::mirrors) fn run(
     for (place, (old, new)) in places {
         let new = new.filter(|new| is_target || !is_new_s3_key(old.as_ref(), new));
         let before = old.as_ref().and_then(|old| old.item.as_ref());
-        let new = new.or(guests::overridden_pin(tx.rows(), &takeover, &place.name, before)?);
         people::update_pin(tx, &takeover, &place.name, before, new.as_ref())?;
         replace(
             tx,

@@ -112,13 +112,22 @@ pub(super) fn update_pin(
     old: Option<&Item>,
     new: Option<&Item>,
 ) -> Result<(), ApplyError> {
-    let Some((account, verdict)) = pin_of(new).filter(|new| pin_of(old) != Some(*new)) else {
+    let Some(sent @ (account, verdict)) = pin_of(new).filter(|new| pin_of(old) != Some(*new)) else {
         return Ok(());
     };
     let guest = guests::holder(takeover, name);
+    let own = delegates::pin(tx.rows(), &guest)?;
+    // The pin may have arrived before, through another mirror or an earlier takeover.
+    let known = own.as_ref().and_then(|own| own.at_home.as_ref());
+    if known == Some(sent) {
+        return Ok(());
+    }
+    let has_moved = pin_of(old)
+        .into_iter()
+        .chain(known)
+        .all(|(former, _)| former != account);
     // An empty subject is the other site's answer to a move at this one.
-    let has_moved = pin_of(old).is_none_or(|(former, _)| former != account) && !account.subject.is_empty();
-    if has_moved && delegates::pin(tx.rows(), &guest)?.is_some() {
+    if has_moved && own.is_some() && !account.subject.is_empty() {
         let ended = name_pins::move_to(tx, &guest, account)?;
         // A promoted site does not learn which S3 keys are left.
         if takeover.is_active {
@@ -127,7 +136,12 @@ pub(super) fn update_pin(
             }
         }
     }
-    name_pins::record(tx, &guest, account, *verdict).map(drop)
+    name_pins::record(tx, &guest, account, *verdict)?;
+    let row = AccountPinKey(guest);
+    let mut pin = tx.require(&row)?;
+    pin.at_home = Some(sent.clone());
+    tx.put(&row, &pin);
+    Ok(())
 }
 
 /// Lists the accounts that have ended or were first pinned at this site, for the guests whose names come `after` one.
@@ -139,11 +153,10 @@ pub(super) fn account_changes(source: &Source<'_>, after: &str) -> Result<Candid
         let Some((name, _)) = guest_home(&person.id).filter(is_listed) else {
             continue;
         };
-        let taken = key::get(source.rows, &table::item_key(&source.row, ItemKind::Key, &name))?.unwrap_or_default();
-        let item = match pin_of(taken.item.as_ref()) {
+        let item = match own.at_home {
             Some((account, verdict)) => {
-                let (has_lost_name, account) = (own.account != *account, account.clone());
-                let has_ended = has_lost_name || own.is_refused && *verdict == Verdict::Confirmed;
+                let has_lost_name = own.account != account;
+                let has_ended = has_lost_name || own.is_refused && verdict == Verdict::Confirmed;
                 has_ended.then_some(Item::AccountWithdrawal { account, has_lost_name })
             }
             None if own.is_refused => Some(Item::NewPin(own.account, Verdict::Refused)),

@@ -9,7 +9,7 @@ use gabion_protocol::messages::master::{
 use gabion_state::events::note;
 use gabion_state::reply::MirrorRefusal;
 
-use super::takeover::{guest, sites, sites_at, takeover};
+use super::takeover::{connect, guest, sites, sites_at, takeover};
 use super::*;
 use crate::access::{grant, identity};
 
@@ -105,16 +105,20 @@ fn pinned(world: &World, person: &Identity) -> Option<ProviderAccount> {
     name_pins::state(&world.machine.rows, person).unwrap().account
 }
 
+fn pairing(accepts_keys: bool, s3: Option<S3Place>) -> TakeoverAction {
+    TakeoverAction::Pair {
+        secret: Secret([9; 32]),
+        accepts_keys,
+        s3,
+        excluded: Vec::new(),
+    }
+}
+
 /// Returns two sites whose mirror is a bucket.
 fn with_bucket() -> (World, World) {
     let (mut home, mut away) = sites();
     for world in [&mut home, &mut away] {
-        let pair = TakeoverAction::Pair {
-            secret: Secret([9; 32]),
-            accepts_keys: false,
-            s3: Some(S3Place::Parent),
-            excluded: Vec::new(),
-        };
+        let pair = pairing(false, Some(S3Place::Parent));
         world.act(takeover(pair)).unwrap();
     }
     (home, away)
@@ -203,12 +207,7 @@ fn a_pin_and_a_withdrawal_at_the_target_outlast_a_pause_of_the_console_or_the_ta
     }
     assert_eq!(pinned(&away, &guest("web/ann")), Some(account("second")));
 
-    let pair = TakeoverAction::Pair {
-        secret: Secret([9; 32]),
-        accepts_keys: true,
-        s3: None,
-        excluded: Vec::new(),
-    };
+    let pair = pairing(true, None);
     for action in [TakeoverAction::Unpair, pair] {
         away.act(takeover(action)).unwrap();
         away.machine.check();
@@ -219,6 +218,34 @@ fn a_pin_and_a_withdrawal_at_the_target_outlast_a_pause_of_the_console_or_the_ta
     away.join(guest("web/ann"), "staff");
     let rights = ["/m/a", "/m/b"].map(|at| away.right(&guest("web/ann"), at));
     assert_eq!(rights, [Some(Write), None]);
+}
+
+#[test]
+fn a_pin_at_the_target_outlasts_the_takeover_of_another_mirror() {
+    let (mut home, mut away) = with_console();
+    for name in ["ann", "bob"] {
+        record(&mut home, identity(&format!("web/{name}")), name, Verdict::Confirmed);
+    }
+    away.follow_with_items(&mut home, 1);
+    for name in ["web/ann", "web/bob"] {
+        assign(&mut away, guest(name), "second");
+    }
+    assign(&mut home, identity("web/bob"), "third");
+    // The helpers need the path `/m`, and a target cannot move.
+    away.act(MirrorAction::Promote).unwrap();
+    for world in [&mut home, &mut away] {
+        world.run(rename("/m", "/first", false)).unwrap();
+        world.run(mkdir("/m")).unwrap();
+    }
+    connect(&mut home, &mut away, "other");
+    away.follow_with_items(&mut home, 1);
+    assert_eq!(pinned(&away, &guest("web/ann")), Some(account("second")));
+    assert_eq!(pinned(&away, &guest("web/bob")), Some(account("third")));
+
+    away.act(MirrorAction::Promote).unwrap();
+    home.return_from(&mut away);
+    assert_eq!(pinned(&home, &identity("web/ann")), Some(account("")));
+    assert_eq!(pinned(&home, &identity("web/bob")), Some(account("third")));
 }
 
 #[test]
@@ -459,12 +486,7 @@ fn an_s3_key_that_a_pin_has_ended_at_the_target_does_not_return_with_a_new_takeo
     }
     away.follow_with_items(&mut home, 2);
     assign(&mut away, guest("web/ann"), "second");
-    let pair = TakeoverAction::Pair {
-        secret: Secret([9; 32]),
-        accepts_keys: true,
-        s3: Some(S3Place::Parent),
-        excluded: Vec::new(),
-    };
+    let pair = pairing(true, Some(S3Place::Parent));
     for action in [TakeoverAction::Unpair, pair] {
         away.act(takeover(action)).unwrap();
         away.machine.check();
@@ -511,12 +533,7 @@ fn a_target_learns_the_names_of_removed_s3_keys_if_it_has_the_whole_root() {
     for (place, root, expected) in [(whole, "/m", "ann bob"), (S3Place::Parent, "/", "")] {
         let (mut home, mut away) = sites();
         for world in [&mut home, &mut away] {
-            let pair = TakeoverAction::Pair {
-                secret: Secret([9; 32]),
-                accepts_keys: false,
-                s3: Some(place.clone()),
-                excluded: Vec::new(),
-            };
+            let pair = pairing(false, Some(place.clone()));
             world.act(takeover(pair)).unwrap();
         }
         let put = |name: &str| S3KeyChange::Put {

@@ -42,15 +42,21 @@ pub(super) fn sites_at(level: u32) -> (World, World) {
         }
         world
     });
-    let [at_home, at_away] = [(&home, HOME), (&away, AWAY)].map(|(world, cluster)| MirrorPeer {
+    connect(&mut home, &mut away, "m");
+    for directory in ["/m/a", "/m/b"] {
+        home.run(mkdir(directory)).unwrap();
+    }
+    (home, away)
+}
+
+/// Creates the mirror `name` between the directories `/m`, and turns its takeover on.
+pub(super) fn connect(home: &mut World, away: &mut World, name: &str) {
+    let [at_home, at_away] = [(&*home, HOME), (&*away, AWAY)].map(|(world, cluster)| MirrorPeer {
         cluster,
         root: world.end().root,
     });
-    for (world, role, peer) in [
-        (&mut home, MirrorRole::Source, at_away),
-        (&mut away, MirrorRole::Target, at_home),
-    ] {
-        let (name, max_lag_ms, adopts) = ("m".to_owned(), 1, false);
+    for (world, role, peer) in [(home, MirrorRole::Source, at_away), (away, MirrorRole::Target, at_home)] {
+        let (name, max_lag_ms, adopts) = (name.to_owned(), 1, false);
         world
             .act(MirrorAction::Create(NewMirror {
                 name,
@@ -70,10 +76,6 @@ pub(super) fn sites_at(level: u32) -> (World, World) {
             }))
             .unwrap();
     }
-    for directory in ["/m/a", "/m/b"] {
-        home.run(mkdir(directory)).unwrap();
-    }
-    (home, away)
 }
 
 impl World {
