@@ -11,6 +11,8 @@ pub const FIRST_STAMP: &str = "s3-root";
 pub const CREATED: &str = "s3.created";
 /// The attribute of a public object.
 pub const OBJECT_ACL: &str = "s3.acl";
+/// The hidden attribute with the place at which [`OBJECT_ACL`] counts. It is empty if there is none. Releases before 0.3.0 did not write it.
+pub const OBJECT_RECORD: &str = "\0hidden:s3.acl";
 /// The user metadata in which rclone, s3cmd and s3fs record the time or the checksum of the bytes that they upload.
 pub const CONTENT_DESCRIPTIONS: [&str; 3] = ["s3.meta.mtime", "s3.meta.md5chksum", "s3.meta.s3cmd-attrs"];
 /// Begins the names of a bucket's settings.

@@ -235,17 +235,54 @@ fn no_restore_copy_or_rename_gets_around_a_block() {
     }
 }
 
+/// Starts a cluster at the previous level, with `objects` that are public as in release 0.2.0.
+fn start_with_released_acls(objects: &[&str]) -> Cluster {
+    let cluster = Cluster::plan().masters(1).chunkservers(3).previous_level().start();
+    gabion(&cluster, "mkdir -p /s3/data");
+    for path in objects.iter().map(|path| format!("/s3{path}")) {
+        cluster.gabion().args(["upload", "-", &path]).run_with(b"bytes").ok();
+        Attributes::new(&cluster).update(&path, setting("s3.acl", "public-read"));
+    }
+    cluster
+}
+
+#[test]
+fn an_acl_that_an_earlier_release_has_withdrawn_stays_withdrawn() {
+    let (kept, withdrawn) = ("/data/kept", "/data/withdrawn");
+    let cluster = start_with_released_acls(&[kept, withdrawn]);
+    gabion(&cluster, "snapshot create /@released");
+    let name = "s3.acl".to_owned();
+    let removal = AttributeUpdate {
+        changes: vec![AttributeChange::Remove { name }],
+        ..AttributeUpdate::default()
+    };
+    Attributes::new(&cluster).update("/s3/data/withdrawn", removal);
+    gabion_tests::released::finish_upgrade(&cluster);
+
+    // The restore of release 0.4.0 sets every attribute that differs.
+    Attributes::new(&cluster).update("/s3/data/withdrawn", setting("s3.acl", "public-read"));
+    let s3 = Gateway::start(&cluster, &OPEN);
+    assert_eq!([kept, withdrawn].map(|path| is_public(&s3, path)), [true, false]);
+    drop(s3);
+
+    // A gateway cannot tell these directories from one that it serves for the first time.
+    for line in ["snapshot restore /s3@released", "cp -r /.snapshot/released/s3 /s3"] {
+        gabion(&cluster, "rm -r --now /s3");
+        gabion(&cluster, line);
+        let s3 = Gateway::start(&cluster, &OPEN);
+        s3.request("DELETE", "/data?policy").ok();
+        assert!(!is_public(&s3, withdrawn), "{line}");
+        with_acl(&s3, "/data/withdrawn?acl", "public-read").ok();
+        assert!(is_public(&s3, withdrawn), "{line}");
+    }
+}
+
 #[test]
 fn an_acl_of_an_earlier_release_stays_valid_only_in_its_place() {
-    let cluster = Cluster::borrowed();
-    let files = Attributes::new(&cluster);
     let [kept, deleted, replaced, moved] = ["/data/kept", "/data/deleted", "/data/replaced", "/data/moved"];
-    gabion(&cluster, "mkdir -p /s3/data");
-    for path in [kept, deleted, replaced, moved].map(|path| format!("/s3{path}")) {
-        cluster.gabion().args(["upload", "-", &path]).run_with(b"bytes").ok();
-        files.update(&path, setting("s3.acl", "public-read"));
-    }
+    let cluster = start_with_released_acls(&[kept, deleted, replaced, moved]);
     gabion(&cluster, "snapshot create /s3@released");
+    gabion_tests::released::finish_upgrade(&cluster);
     let s3 = Gateway::start(&cluster, &OPEN);
     assert_eq!(
         [kept, deleted, replaced, moved].map(|path| is_public(&s3, path)),

@@ -394,7 +394,10 @@ pub(crate) fn copy_attributes(
     // If attributes were set after the copy's revision and history has none, there were none then: they would have been
     // kept.
     if let Some(attributes) = found.filter(|found| found.since <= at) {
-        let attributes = attributes.without_hidden();
+        let mut attributes = attributes.without_hidden();
+        if tx.is_upgraded() {
+            attributes.void_unrecorded_acl();
+        }
         let (attributes, since) = (inodes::without_secrets(tx.rows(), source, attributes)?, tx.moment());
         if !attributes.is_empty() {
             tx.put(&AttributesKey(target), &Attributes { since, ..attributes });

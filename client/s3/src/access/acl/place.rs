@@ -60,9 +60,7 @@ fn has_other_content(object: &Metadata) -> bool {
 
 /// Returns the changes that make an existing object private.
 pub(crate) fn withdrawal() -> Vec<AttributeChange> {
-    let mut changes = Vec::from(attributes::unset(ATTRIBUTE));
-    changes.extend(records::write(ATTRIBUTE, ""));
-    changes
+    [attributes::unset(ATTRIBUTE), records::write(ATTRIBUTE, "")].concat()
 }
 
 #[cfg(test)]
@@ -76,5 +74,6 @@ mod tests {
         assert_eq!(changes[1..3], records::write("s3.acl", "7/a/b"));
         let generation = attributes::set("\0hidden:s3.acl-generation", "12");
         assert_eq!(changes[3..], [records::stamp("s3.acl"), generation]);
+        assert_eq!(records::hidden(ATTRIBUTE), gabion_protocol::access::s3::OBJECT_RECORD);
     }
 }

@@ -1,6 +1,6 @@
 //! The rules of versions for a change of attributes.
 
-use gabion_protocol::access::s3::BUCKET_PREFIX;
+use gabion_protocol::access::s3::{BUCKET_PREFIX, OBJECT_ACL};
 use gabion_protocol::messages::master::AttributeChange;
 
 use super::object_metadata::{self, ObjectMetadata};
@@ -19,6 +19,9 @@ pub(crate) fn apply(tx: &mut Tx<'_>, edit: AttributeEdit<'_>, new: &mut Attribut
     }
     if new.owner != edit.old.owner {
         object_metadata::after_change_of_owner(tx, new, edit.changes);
+    }
+    if tx.is_upgraded() && !edit.old.extended.contains_key(OBJECT_ACL) {
+        new.void_unrecorded_acl();
     }
     stand_ins::refuse_forgery(tx, edit.ino, new)?;
     if ObjectMetadata::of(tx, edit.old).is_replaced_by(tx, new) {

@@ -1,10 +1,8 @@
 //! The attributes that S3 treats as part of a version. Its bytes can be useless without them: a client that encrypts an object
 //! stores the wrapped key in the user metadata.
 
-use std::sync::LazyLock;
-
 use gabion_protocol::access::hidden::{HIDDEN_PREFIX, STAMP_PREFIX};
-use gabion_protocol::access::s3::{ACL, CONTENT_DESCRIPTIONS, NEW_OWNER, OBJECT_ACL, POLICY};
+use gabion_protocol::access::s3::{ACL, CONTENT_DESCRIPTIONS, NEW_OWNER, OBJECT_ACL, OBJECT_RECORD, POLICY};
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::AttributeChange;
 
@@ -19,8 +17,6 @@ use crate::store::tx::{ApplyError, Tx};
 const PREFIXES: [&str; 5] = ["s3.checksum", ETAG, "s3.header.", "s3.meta", "s3.part"];
 const ETAG: &str = "s3.etag";
 const ENCODING: &str = "s3.header.content-encoding";
-/// The hidden attribute in which a gateway records the place of a public object.
-static RECORD: LazyLock<String> = LazyLock::new(|| format!("{HIDDEN_PREFIX}{OBJECT_ACL}"));
 
 /// The user metadata, headers, ETag, checksums and part sizes of an object.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -74,7 +70,7 @@ pub(super) fn drop_outdated(tx: &mut Tx<'_>, file: Ino, replaced: &[(u64, u64)])
     let Some(mut attributes) = tx.get(&AttributesKey(file))? else {
         return Ok(());
     };
-    let mut is_changed = withdraw_public_access(tx, &mut attributes);
+    let mut is_changed = tx.is_upgraded() && withdraw_public_access(&mut attributes);
     let length = tx.require(&InodeKey(file))?.file().map_or(0, |content| content.length);
     let mut overwritten = replaced.iter().filter(|&&(from, to)| from < to.min(length));
     if !tx.is_upgraded() {
@@ -106,7 +102,7 @@ pub(crate) fn after_change_of_owner(tx: &Tx<'_>, attributes: &mut Attributes, ch
     if tx.command.is_mirror_round() || !tx.is_upgraded() || changes.iter().any(publishes) {
         return;
     }
-    withdraw_public_access(tx, attributes);
+    withdraw_public_access(attributes);
     let extended = &mut attributes.extended;
     if extended.contains_key(ACL) {
         // A stamp that is older than the bucket's name grants nothing.
@@ -120,10 +116,8 @@ pub(crate) fn after_change_of_owner(tx: &Tx<'_>, attributes: &mut Attributes, ch
 
 /// Makes an object private, and returns whether it was public. Its hidden record is emptied too, so that no copy of the ACL can
 /// publish it again.
-fn withdraw_public_access(tx: &Tx<'_>, attributes: &mut Attributes) -> bool {
-    if !tx.is_upgraded() {
-        return false;
-    }
-    let record = attributes.extended.get_mut(RECORD.as_str()).map(std::mem::take);
+fn withdraw_public_access(attributes: &mut Attributes) -> bool {
+    attributes.void_unrecorded_acl();
+    let record = attributes.extended.get_mut(OBJECT_RECORD).map(std::mem::take);
     attributes.extended.remove(OBJECT_ACL).is_some() || record.is_some_and(|record| !record.is_empty())
 }

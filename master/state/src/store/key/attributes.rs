@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use gabion_protocol::access::hidden::HIDDEN_PREFIX;
+use gabion_protocol::access::s3::{OBJECT_ACL, OBJECT_RECORD};
 use serde::{Deserialize, Serialize};
 
 use super::Revision;
@@ -53,6 +54,14 @@ impl Attributes {
     pub fn without_s3(mut self) -> Self {
         self.extended.retain(|name, _| !name.starts_with("s3."));
         self.without_hidden()
+    }
+
+    /// Voids a public S3 ACL that has no record, which a gateway would take for one that a release before 0.3.0 has put. In an
+    /// upgraded cluster, only a copy or a restore gives an inode such an ACL.
+    pub(crate) fn void_unrecorded_acl(&mut self) {
+        if self.extended.contains_key(OBJECT_ACL) {
+            self.extended.entry(OBJECT_RECORD.to_owned()).or_default();
+        }
     }
 
     /// Returns whether there is neither an owner, nor a group, nor an extended attribute.

@@ -258,6 +258,30 @@ fn public_access_passes_to_no_other_content_or_owner() {
 }
 
 #[test]
+fn an_acl_without_a_record_is_void_unless_it_predates_the_upgrade() {
+    const RECORD: &str = "\0hidden:s3.acl";
+    let is_void = |world: &World, at: &str| {
+        let found = world.stat(at, &AttributeFilter::computed(&[Computed::Ordinary], [RECORD]));
+        found.attribute(RECORD) == Some(b"")
+    };
+    let publish = |world: &mut World, at: &str| world.update(at, vec![holding("s3.acl", "public-read")]).unwrap();
+    let mut world = World::new();
+    world.reach(5);
+    for at in ["/kept", "/written", "/restored"] {
+        world.put(at, b"bytes").unwrap();
+    }
+    publish(&mut world, "/kept");
+    publish(&mut world, "/written");
+    world.reach(6);
+    publish(&mut world, "/kept");
+    publish(&mut world, "/restored");
+    world.append("/written", b"salaries");
+    world.machine.check();
+    let found = ["/kept", "/written", "/restored"].map(|at| is_void(&world, at));
+    assert_eq!(found, [false, true, true]);
+}
+
+#[test]
 fn the_age_of_a_file_counts_from_its_arrival_and_follows_no_wall_clock() {
     let mut world = World::new();
     world.reach(6);
