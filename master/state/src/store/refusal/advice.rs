@@ -1,12 +1,22 @@
-//! Advice for each refusal: text only, made when the reply leaves the master.
+//! The error that a client gets for a refusal, with advice. It is made when the reply leaves the master.
 
-use gabion_protocol::error::ErrorCode;
+use gabion_protocol::error::{ErrorCode, WireError};
 
 use super::Refusal;
 
 impl Refusal {
+    /// Returns the error that is sent to the client. Its message begins with `cannot` ([`crate::apply::command::Command::cannot`]).
+    #[must_use]
+    pub fn to_wire(&self, cannot: &str) -> WireError {
+        let error = WireError::new(self.code(), format!("{cannot}: {self}"));
+        match self.help() {
+            Some(help) => error.help(help),
+            None => error,
+        }
+    }
+
     /// Returns what the user or operator may do next, if there is anything to say.
-    pub(super) fn help(&self) -> Option<&'static str> {
+    fn help(&self) -> Option<&'static str> {
         let text = match self {
             Self::Level { .. } => "run `gabion admin upgrade status` to see how to raise the feature level",
             Self::Denied { .. } | Self::NoGrant { .. } => {

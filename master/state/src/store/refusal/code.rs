@@ -1,4 +1,4 @@
-//! The error code of each refusal.
+//! The error code of each refusal, and whether its command may be sent again.
 
 use gabion_protocol::error::ErrorCode;
 use gabion_protocol::permissions::AclError;
@@ -6,6 +6,17 @@ use gabion_protocol::permissions::AclError;
 use super::Refusal;
 
 impl Refusal {
+    /// Returns whether the refusal is not stored as the command's reply, so that the same command may be sent again and
+    /// succeed. This is so only where the leader's choice, the missing cluster or a delegation was the reason; a late
+    /// duplicate of such a command can do no harm.
+    #[must_use]
+    pub fn is_transient(&self) -> bool {
+        matches!(
+            self,
+            Self::TooFewServers { .. } | Self::NotReady | Self::SenderUnknown | Self::Delegated { .. }
+        )
+    }
+
     /// Returns the error code, on which programs branch.
     #[must_use]
     pub fn code(&self) -> ErrorCode {

@@ -1,16 +1,16 @@
-//! Refusals: the rule that forbade a command, its error code, and advice for the user **[format]**.
+//! Refusals: the rules that can forbid a command **[format]**.
 //!
 //! A refusal is stored as part of a reply. It holds facts; its text is made when the reply leaves the master.
 
 mod advice;
 mod code;
 pub(super) mod mirror;
+mod phrases;
 mod shared_tables;
 mod snapshots;
 pub(super) mod versions;
 
 use gabion_protocol::access::Right;
-use gabion_protocol::error::WireError;
 use gabion_protocol::ids::{ChunkId, Generation, Ino, ServerId, StateTime, UploadGeneration};
 use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::{
@@ -335,7 +335,7 @@ pub enum Refusal {
         until: StateTime,
     },
     /// The client's write lease has ended, because it was not renewed in time.
-    #[error("the write lease expired because it was not renewed in time{}", by(.holder))]
+    #[error("the write lease expired because it was not renewed in time{}", phrases::new_holder(.holder.as_deref()))]
     LeaseLost {
         /// Name of the client that holds the lease instead, if there is one.
         holder: Option<String>,
@@ -374,10 +374,7 @@ pub enum Refusal {
     #[error("the cluster has reached the limit of {LISTED_SNAPSHOTS_MAX} snapshots")]
     TooManySnapshots,
     /// The directory would hold more than its quota allows.
-    #[error(
-        "the quota of {directory} is {}, with {} used{}, and this operation needs {} more",
-        quota_limit(.limit, .is_bytes), amount(.used, .is_bytes), reservation(.reserved, .is_bytes), amount(.needed, .is_bytes)
-    )]
+    #[error("the quota of {directory} is {}", phrases::quota(*.is_bytes, *.limit, *.used, *.reserved, *.needed))]
     QuotaExceeded {
         directory: FsPath,
         /// Whether the limit for bytes is exceeded; otherwise it is the one for files and directories.
@@ -412,7 +409,7 @@ pub enum Refusal {
     #[error("the total size of all files, including holes, would exceed {} bytes", u64::MAX)]
     TooManyBytes,
     /// The place does not hold what the client has demanded.
-    #[error("the precondition failed: found {} at that path", version(.found))]
+    #[error("the precondition failed: found {} at that path", phrases::version(.found.as_ref()))]
     PreconditionFailed {
         /// What is there.
         found: Option<FileVersion>,
@@ -551,60 +548,4 @@ pub enum Refusal {
     /// The links belong to somebody else.
     #[error("only their owner, that person's console and operators may do that")]
     ForeignLinks,
-}
-
-impl Refusal {
-    /// Returns whether the refusal is not stored as the command's reply, so that the same command may be sent again and
-    /// succeed. This is so only where the leader's choice, the missing cluster or a delegation was the reason; a late
-    /// duplicate of such a command can do no harm.
-    #[must_use]
-    pub fn is_transient(&self) -> bool {
-        matches!(
-            self,
-            Self::TooFewServers { .. } | Self::NotReady | Self::SenderUnknown | Self::Delegated { .. }
-        )
-    }
-
-    /// Returns the error that is sent to the client. Its message begins with `cannot` ([`crate::apply::command::Command::cannot`]).
-    #[must_use]
-    pub fn to_wire(&self, cannot: &str) -> WireError {
-        let error = WireError::new(self.code(), format!("{cannot}: {self}"));
-        match self.help() {
-            Some(help) => error.help(help),
-            None => error,
-        }
-    }
-}
-
-fn quota_limit(limit: &u64, is_bytes: &bool) -> String {
-    match (*is_bytes, *limit) {
-        (true, _) => amount(limit, is_bytes),
-        (false, 1) => "1 file or directory".to_owned(),
-        (false, _) => format!("{limit} files and directories"),
-    }
-}
-
-fn amount(number: &u64, is_bytes: &bool) -> String {
-    if *is_bytes {
-        gabion_protocol::text::count(*number, "byte")
-    } else {
-        number.to_string()
-    }
-}
-
-fn reservation(reserved: &u64, is_bytes: &bool) -> String {
-    match reserved {
-        0 => String::new(),
-        reserved => format!(" and {} reserved by writes in progress", amount(reserved, is_bytes)),
-    }
-}
-
-fn by(holder: &Option<String>) -> String {
-    holder
-        .as_ref()
-        .map_or_else(String::new, |holder| format!(", and {holder} now holds the lease"))
-}
-
-fn version(found: &Option<FileVersion>) -> String {
-    found.map_or_else(|| "nothing".to_owned(), |found| format!("version {found}"))
 }
