@@ -29,6 +29,13 @@ impl Client {
         unpack!(answer, Response::Clock { wall_ms } => wall_ms).context(|| "cannot read the leader's clock")
     }
 
+    /// Returns the time for the hint of a write that begins now, in microseconds since 1970. It follows the leader's clock.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn write_time_us(&self) -> u64 {
+        self.state.masters.write_clock.next_us()
+    }
+
     /// Keeps telling the leader what this machine's clock shows, so that health can name a wrong one.
     #[doc(hidden)]
     pub async fn report_clock_periodically(self) -> Infallible {

@@ -21,7 +21,8 @@ pub struct Hint(pub Vec<u8>);
 /// The write that produced a chunk.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
-    /// When the write began by the writer's clock, in microseconds since 1970. It orders the writes to one file.
+    /// When the write began, in microseconds since 1970. It orders the writes. It follows the leader's clock, or the writer's own if
+    /// either of them is older than release 0.5.0.
     pub written_us: u64,
     /// The number of replicas that the file wanted.
     pub replicas: u8,

@@ -133,8 +133,8 @@ pub fn is_disk_full_message(text: &str) -> bool {
     .any(|words| text.contains(words))
 }
 
-/// Returns the time for the hint of a write, in microseconds since 1970. It grows with each call, even if the clock is set
-/// back, so the writes of one process keep their order.
+/// Returns the wall clock in microseconds since 1970. It grows with each call, even if the clock is set back. The hints of writes
+/// carry the leader's reading of it.
 #[must_use]
 pub fn write_time_us() -> u64 {
     use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

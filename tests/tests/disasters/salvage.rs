@@ -172,10 +172,10 @@ fn a_wrong_clock_does_not_pass_an_old_file_off_as_the_newest() {
     restore(&mut cluster, false);
 
     let found = listed(salvage(&cluster).arg("--apply"));
-    assert_salvaged(&cluster, &found, "/f", b"old", &["order-unknown"]);
+    assert_salvaged(&cluster, &found, "/f", b"new", &[]);
     let inode = found.keys().find_map(|path| path.strip_prefix("/salvaged/by-path/f~"));
     let other = format!("/f~{}", inode.unwrap());
-    assert_salvaged(&cluster, &found, &other, b"new", &["superseded", "order-unknown"]);
+    assert_salvaged(&cluster, &found, &other, b"old", &["superseded"]);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use gabion_client::{AttributeFilter, Error, ErrorCode, FsPath, Ino, Metadata, Precondition, QueuedChange};
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::messages::master::{Actor, Edit, EditAction, FileTime, Mutated, MutationTimes};
-use gabion_protocol::process::{wall_ms, write_time_us};
+use gabion_protocol::process::wall_ms;
 
 use super::prediction::{Demand, Obstacle, SmallWrite, plain};
 use super::queue::{CHANGES_MAX, Item};
@@ -72,7 +72,7 @@ impl WriteBack {
         write: &SmallWrite<'_>,
         by: Option<(&str, Actor)>,
     ) -> Result<Option<Metadata>, Error> {
-        let change = |tree: &Tree| write.to_change(tree, write_time_us());
+        let change = |tree: &Tree| write.to_change(tree, self.client.write_time_us());
         let queued = self.queue(authors, &change, by, &|_| None).await?;
         Ok(queued.and_then(|answer| answer.entry))
     }

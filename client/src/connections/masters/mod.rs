@@ -19,6 +19,7 @@ mod paths;
 mod session;
 mod spares;
 mod verbatim;
+mod write_clock;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -52,6 +53,7 @@ use session::Sessions;
 pub(crate) use session::{CommandPermit, Session};
 pub(crate) use verbatim::applies as is_verbatim;
 pub use verbatim::verbatim;
+use write_clock::WriteClock;
 
 /// Most master addresses that are kept: redirects of a broken cluster must not make the list grow without end.
 const ENDPOINTS_MAX: usize = 64;
@@ -67,6 +69,7 @@ pub(crate) struct Masters {
     check: Arc<ClusterCheck>,
     /// Shared by all sessions and connections of the process, because any answer can carry events for it.
     pub(crate) leases: Arc<LeaseCache>,
+    pub(crate) write_clock: Arc<WriteClock>,
     pub(crate) terms: Terms,
     sessions: Sessions,
     /// For records that chunkservers carry to the masters: such a permit is held while chunks are requested, which
@@ -179,7 +182,7 @@ impl Masters {
             bypasses_trash: config.bypasses_trash,
         };
         let check = Arc::new(ClusterCheck::new(&config.masters));
-        Self::with(fleet, check, Arc::default(), dialer, config.wait, terms)
+        Self::with(fleet, check, Arc::default(), Arc::default(), dialer, config.wait, terms)
     }
 
     /// Returns the same masters with new sessions, whose terms `change` adjusts. The connections are shared.
@@ -201,13 +204,15 @@ impl Masters {
 
     fn derive(&self, fleet: MasterList, wait: Duration, terms: Terms) -> Arc<Self> {
         let (check, leases) = (Arc::clone(&self.check), Arc::clone(&self.leases));
-        Self::with(fleet, check, leases, self.dialer.clone(), wait, terms)
+        let write_clock = Arc::clone(&self.write_clock);
+        Self::with(fleet, check, leases, write_clock, self.dialer.clone(), wait, terms)
     }
 
     fn with(
         fleet: MasterList,
         check: Arc<ClusterCheck>,
         leases: Arc<LeaseCache>,
+        write_clock: Arc<WriteClock>,
         dialer: Dialer,
         wait: Duration,
         terms: Terms,
@@ -219,6 +224,7 @@ impl Masters {
             fleet: Mutex::new(fleet),
             check,
             leases,
+            write_clock,
             sessions: Sessions::default(),
             records: Sessions::default(),
             is_upgraded: AtomicBool::new(false),
@@ -510,7 +516,9 @@ impl Masters {
         deadline: Duration,
     ) -> Result<Response, WireError> {
         let wants_members = self.check.wants_members(call);
+        let reading = self.write_clock.begin_reading();
         let fields = RequestFields::default()
+            .wants_time(reading.is_some())
             .wants_members(wants_members)
             .nonce(nonce)
             .known_level((!self.is_upgraded()).then_some(LEVEL_MIN))
@@ -518,6 +526,9 @@ impl Masters {
         let reply = endpoint.ask(&self.dialer, call, fields, doubts, deadline).await?;
         if wants_members {
             self.check.learn(&reply.fields.members);
+        }
+        if let Some((asked, leader_us)) = reading.zip(reply.fields.time_us) {
+            self.write_clock.end_reading(asked, leader_us);
         }
         if let Some(level) = reply.fields.level {
             self.learn_level(level);

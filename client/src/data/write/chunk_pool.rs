@@ -16,7 +16,6 @@ use gabion_protocol::messages::master::{
     Change, ChangeOptions, EditAction, FileChange, Metadata, Op, PlacementRequest, RecordPosition, Replica, Response,
     Seal, SealedChunk, SharedChunk, UploadOptions,
 };
-use gabion_protocol::process::write_time_us;
 use gabion_protocol::{ErrorCode, FsPath};
 
 use super::attempts::Attempts;
@@ -134,7 +133,7 @@ pub(super) async fn put_file(
     let session = client.masters.session().await?;
     let replicas = options.replicas.unwrap_or_else(|| session.defaults().replicas);
     let origin = Origin {
-        written_us: write_time_us(),
+        written_us: client.masters.write_clock.next_us(),
         replicas,
         position: Position::Upload {
             length: Some(packet.bytes.len() as u64),

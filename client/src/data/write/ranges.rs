@@ -10,7 +10,6 @@ use gabion_protocol::messages::master::{
     AttributeChange, ChangeOptions, Edit, EditAction, Metadata, MutationTimes, RangeChanges, Response, SealedChunk,
     SpliceAt,
 };
-use gabion_protocol::process::write_time_us;
 use gabion_protocol::{ErrorCode, FsPath};
 
 use super::chunk_pool;
@@ -57,7 +56,7 @@ impl Target {
             }
             let (last, mut to_cut) = (Ending { length, options, times }, length);
             // All steps get their times now, so that salvage puts them before a later write that runs at the same time.
-            let mut written_us = write_time_us();
+            let mut written_us = self.client.masters.write_clock.next_us();
             loop {
                 let step = left.pop().unwrap_or_default();
                 written_us += 1;

@@ -13,7 +13,6 @@ use gabion_protocol::limits::{BATCH_ROWS_MAX, PACKET_BYTES, SMALL_CHUNK_BYTES};
 use gabion_protocol::messages::master::{
     AppendCommand, Change, FileChange, Op, Query, Response, Seal, SizeHint, SpliceAt, UploadOptions,
 };
-use gabion_protocol::process::write_time_us;
 use gabion_protocol::{ErrorCode, FsPath, Ino, WireError};
 use tokio::sync::mpsc;
 
@@ -59,7 +58,7 @@ impl Target {
     /// Returns the origin of a write to this file that begins now.
     pub(super) fn origin(&self, position: Position) -> Origin {
         Origin {
-            written_us: write_time_us(),
+            written_us: self.client.masters.write_clock.next_us(),
             replicas: self.replicas(),
             position,
             name: self.name.clone(),

@@ -20,7 +20,6 @@ use gabion_protocol::messages::master::mirrors::{
     ContentEnd, Cursor, MirrorAnswer, NewFile, Placement, RoundAction, Span, Step, TreeChange,
 };
 use gabion_protocol::messages::master::{AttributeFilter, ChangedRange, RangeChanges};
-use gabion_protocol::process::write_time_us;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -184,7 +183,7 @@ impl Starter<'_> {
             let reads = self.read(reader.as_ref(), &piece).await?;
             let (offset, position) = position(&piece, whole);
             let origin = Origin {
-                written_us: write_time_us(),
+                written_us: self.target.client.write_time_us(),
                 replicas: file.replicas,
                 position,
                 name: Some(name.clone()),

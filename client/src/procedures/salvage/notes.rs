@@ -20,7 +20,7 @@ pub enum Note {
     Gaps,
     /// The positions of some chunks were guessed.
     Guessed,
-    /// Overlapping writes were ordered by the writers' clocks.
+    /// Overlapping writes were ordered by their times.
     Edited,
     /// Appended records may be out of order or appear twice.
     Appended,
@@ -30,9 +30,9 @@ pub enum Note {
     EndUnknown,
     /// The replicas of a chunk differ.
     ReplicasDiffer,
-    /// By the writers' clocks, another file was written to the same path later.
+    /// Another file was written to the same path later.
     Superseded,
-    /// The writers' clocks and the masters' inode numbers disagree on which file of its path is the newest.
+    /// The times of the writes and the masters' inode numbers disagree on which file of its path is the newest.
     OrderUnknown,
 }
 
@@ -77,10 +77,7 @@ impl Note {
                 "guessed",
                 "some chunks may be misplaced, because their positions were not recorded and had to be guessed",
             ),
-            Self::Edited => (
-                "edited",
-                "overlapping writes were applied in timestamp order, using the writers' clocks",
-            ),
+            Self::Edited => ("edited", "overlapping writes were applied in timestamp order"),
             Self::Appended => ("appended", "appended records may be out of order or appear twice"),
             Self::FromBackup => (
                 "from-backup",
@@ -94,13 +91,10 @@ impl Note {
                 "replicas-differ",
                 "the replicas of a chunk differ, so the majority version was used",
             ),
-            Self::Superseded => (
-                "superseded",
-                "by the writers' clocks, another file was written to the same path later",
-            ),
+            Self::Superseded => ("superseded", "another file was written to the same path later"),
             Self::OrderUnknown => (
                 "order-unknown",
-                "a writer's clock may have been wrong, so any file of this path that has this note may be the newest",
+                "times and inode numbers disagree, so any file of this path that has this note may be the newest",
             ),
         }
     }

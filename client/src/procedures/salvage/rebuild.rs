@@ -68,8 +68,8 @@ impl Newest {
         }
     }
 
-    /// Returns the notes that the other files of this `name` give the file `ino`. A writer's clock can be wrong, and inode numbers can
-    /// be granted in advance, so the order is unknown where the two disagree.
+    /// Returns the notes that the other files of this `name` give the file `ino`. A leader's clock can be set back, and inode numbers
+    /// can be granted in advance, so the order is unknown where the two disagree.
     fn notes(&self, name: &FileName, ino: Ino) -> Notes {
         let Some(&((_, last), highest)) = self.0.get(&sha256(&[&encode(name)])) else {
             return Notes::new();
@@ -236,5 +236,22 @@ impl Rebuilder<'_> {
         let directory = self.operator.look_up_inode(base, 0).await?;
         let whole = directory.and_then(|directory| FsPath::parse(&format!("{}{path}", directory.path)).ok());
         Ok(whole.map_or(Original::Below(base, path), Original::Path))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_order_is_unknown_where_times_and_inode_numbers_disagree() {
+        let name = FileName::absolute(FsPath::root());
+        let newest = Newest([(sha256(&[&encode(&name)]), ((9, Ino(5)), Ino(6)))].into());
+        assert_eq!(newest.notes(&name, Ino(4)), [Note::Superseded].into());
+        assert_eq!(newest.notes(&name, Ino(5)), [Note::OrderUnknown].into());
+        assert_eq!(
+            newest.notes(&name, Ino(6)),
+            [Note::Superseded, Note::OrderUnknown].into()
+        );
     }
 }

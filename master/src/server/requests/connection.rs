@@ -19,6 +19,7 @@ use gabion_protocol::messages::master::{Call, ChunkserverCall, Envelope, Query, 
 use gabion_protocol::messages::{Answer, decode};
 use gabion_protocol::net::{Connection, Incoming, Peer};
 use gabion_protocol::previous::{polls, queries, removed_directories};
+use gabion_protocol::process::write_time_us;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{failures, roles};
@@ -214,6 +215,7 @@ async fn handle(
         reply.answer = reply.answer.map(gabion_protocol::previous::trash::pack);
     }
     reply.fields.level = fields.known_level.and_then(|known| master.level_above(known));
+    reply.fields.time_us = (fields.wants_time && master.leading().is_ok()).then(write_time_us);
     if fields.wants_members {
         reply.fields.members = master.members().into_iter().map(|(_, address)| address).collect();
     }

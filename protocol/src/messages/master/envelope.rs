@@ -30,6 +30,8 @@ tagged_fields! {
         7 => nonce: Option<u64>,
         /// The cluster's feature level as the sender knows it, if the sender supports a higher one.
         9 => known_level: Option<u32>,
+        /// Asks for the leader's time in the reply.
+        11 => wants_time: bool,
     }
 }
 
@@ -81,6 +83,8 @@ tagged_fields! {
         3 => level: Option<u32>,
         /// The events that the receiver must apply to its leases before it uses the answer.
         4 => lease_events: Option<Box<LeaseEvents>>,
+        /// The time on the leader's wall clock, in microseconds since 1970. Followers leave it out.
+        5 => time_us: Option<u64>,
     }
 }
 

@@ -10,7 +10,6 @@ use gabion_protocol::buffer::Buffer;
 use gabion_protocol::hint::{FileName, Origin, Position};
 use gabion_protocol::limits::SMALL_CHUNK_BYTES;
 use gabion_protocol::messages::master::{ChangeOptions, EditAction, Metadata, Seal, SizeHint, UploadOptions};
-use gabion_protocol::process::write_time_us;
 use gabion_protocol::{FsPath, Ino, WireError};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -202,7 +201,7 @@ impl FileWriter {
         match &self.target {
             Some(target) => target.origin(Position::Append),
             None => Origin {
-                written_us: write_time_us(),
+                written_us: self.client.masters.write_clock.next_us(),
                 replicas: upload.replicas,
                 position: Position::Upload { length },
                 name: Some(FileName::absolute(self.hinted_path().clone())),

@@ -98,6 +98,14 @@ fn golden_permissions() {
         lines("", &[master::ReplyFields::default().level(Some(5))]),
         [" 0103020105"]
     );
+    assert_eq!(
+        lines("", &[master::RequestFields::default().wants_time(true)]),
+        [" 010b0101"]
+    );
+    assert_eq!(
+        lines("", &[master::ReplyFields::default().time_us(Some(5))]),
+        [" 0105020105"]
+    );
 }
 
 #[test]
