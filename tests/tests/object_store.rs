@@ -128,6 +128,10 @@ fn the_parts_of_a_store_inside_a_bucket_are_no_objects() {
         }
         let bucket = GabionStore::open(client, &fs_path("/s3/data")).await.unwrap();
         assert_eq!(keys(&bucket).await, ["lake/done"]);
+        let top = bucket.list_with_delimiter(None).await.unwrap();
+        assert_eq!(top.common_prefixes, [Path::from("lake")]);
+        let below = bucket.list_with_delimiter(Some(&Path::from(".uploads"))).await.unwrap();
+        assert!(below.common_prefixes.is_empty(), "{below:?}");
         format!(".uploads/other/{id}/{id}")
     });
     for query in ["", "?list-type=2", "?max-keys=1", "?versions"] {

@@ -56,9 +56,12 @@ pub(crate) async fn page(client: &Client, root: &FsPath, query: KeyQuery) -> Res
     let page = page.map_err(|error| convert::error(&prefix, error))?;
     let mut result = empty();
     for listed in page.keys {
+        let is_listed = objects::is_listed(client, root, &listed.key, listed.metadata.as_ref(), None).await;
+        if !is_listed.map_err(|error| convert::error(&prefix, error))? {
+            continue;
+        }
         let location = Path::parse(listed.key)?;
         match listed.metadata {
-            Some(file) if objects::is_part(location.as_ref(), &file) => {}
             Some(file) => result.objects.push(convert::object_meta(location, &file)),
             None => result.common_prefixes.push(location),
         }

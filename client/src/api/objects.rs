@@ -9,7 +9,8 @@ use gabion_protocol::messages::master::{Computed, DirectoryUse, Edit, EditAction
 use gabion_protocol::permissions::{ACCESS_ACL, DEFAULT_ACL, NewEntry, NewMode, Permissions, USUAL_UMASK};
 
 use crate::{
-    AttributeFilter, ChangeOptions, Client, Error, ErrorCode, FsPath, Ino, Metadata, Precondition, QuotaLimits,
+    AttributeFilter, ChangeOptions, Client, Error, ErrorCode, FsPath, Ino, KeyQuery, Metadata, Precondition,
+    QuotaLimits,
 };
 
 /// The attribute that holds the ETag with which a file was created: see [`etag_attribute`] and [`etag`].
@@ -64,6 +65,43 @@ pub fn is_part(key: &str, file: &Metadata) -> bool {
         && names.next().is_some_and(is_id)
         && names.nth(1) == Some(UPLOADS)
         && file.attribute(ETAG).is_none()
+}
+
+/// Returns whether a listing of `root` shows `key`. It hides unfinished parts, and the common prefixes of their directories unless those
+/// hold an object. `file` is `None` for a common prefix, and a directory with the attribute `marker` counts as an object.
+///
+/// # Errors
+/// As [`Client::list_keys`].
+pub async fn is_listed(
+    client: &Client,
+    root: &FsPath,
+    key: &str,
+    file: Option<&Metadata>,
+    marker: Option<&str>,
+) -> Result<bool, Error> {
+    let is_object = |key: &str, file: Option<&Metadata>| file.is_none_or(|file| !is_part(key, file));
+    if file.is_some() || key.split('/').all(|name| name != UPLOADS) {
+        return Ok(is_object(key, file));
+    }
+    let mut after = None;
+    loop {
+        let query = KeyQuery {
+            prefix: key.to_owned(),
+            after,
+            marker_attribute: marker.map(str::to_owned),
+            attributes: AttributeFilter::Named(vec![ETAG.to_owned()]),
+            ..KeyQuery::default()
+        };
+        let page = Box::pin(client.list_keys(root, query)).await?;
+        let is_found = page
+            .keys
+            .iter()
+            .any(|below| is_object(&below.key, below.metadata.as_ref()));
+        if is_found || page.next.is_none() {
+            return Ok(is_found);
+        }
+        after = page.next;
+    }
 }
 
 /// Returns the ETag of a file without quotes. `file` must have been asked for with the attribute [`ETAG`].

@@ -7,7 +7,7 @@ use std::pin::pin;
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use futures_util::TryStreamExt as _;
-use gabion_client::objects::{DIRECTORY_MARKER, ETAG, UPLOAD_KEY, UPLOADS, is_part, upload_began_ms};
+use gabion_client::objects::{DIRECTORY_MARKER, ETAG, UPLOAD_KEY, is_listed, upload_began_ms};
 use gabion_client::versions::{ListedVersion, VersionId, VersionPage, split_version_position, version_position};
 use gabion_client::{AttributeFilter, KeyQuery, ListedKey, Metadata};
 use hyper::HeaderMap;
@@ -334,45 +334,13 @@ async fn without_parts(bucket: &Bucket, all: Vec<ListedVersion>, detail: Detail)
     }
     let mut visible = Vec::with_capacity(all.len());
     for listed in all {
-        let is_visible = match &listed.metadata {
-            Some(file) => !is_part(&listed.key, file),
-            None if listed.key.split('/').any(|name| name == UPLOADS) => {
-                Box::pin(has_object(bucket, &listed.key)).await?
-            }
-            None => true,
-        };
-        if is_visible {
+        let (file, marker) = (listed.metadata.as_ref(), Some(DIRECTORY_MARKER));
+        let is_visible = is_listed(&bucket.client, &bucket.path, &listed.key, file, marker).await;
+        if is_visible.map_err(from_cluster)? {
             visible.push(listed);
         }
     }
     Ok(visible)
-}
-
-/// Returns whether any key that begins with `prefix` is not an unfinished part.
-async fn has_object(bucket: &Bucket, prefix: &str) -> S3Result<bool> {
-    let mut after = None;
-    loop {
-        let query = KeyQuery {
-            prefix: prefix.to_owned(),
-            after,
-            marker_attribute: Some(DIRECTORY_MARKER.to_owned()),
-            attributes: AttributeFilter::Named(vec![ETAG.to_owned()]),
-            ..KeyQuery::default()
-        };
-        let page = bucket
-            .client
-            .list_keys(&bucket.path, query)
-            .await
-            .map_err(from_cluster)?;
-        let is_found = page
-            .keys
-            .iter()
-            .any(|listed| listed.metadata.as_ref().is_none_or(|file| !is_part(&listed.key, file)));
-        if is_found || page.next.is_none() {
-            return Ok(is_found);
-        }
-        after = page.next;
-    }
 }
 
 /// Returns the first keys and common prefixes that follow `after`, and whether there are more.
