@@ -72,10 +72,21 @@ pub(crate) fn has_read_only_part(rows: &dyn Rows, directory: Ino) -> Result<bool
     Ok(is_read_only(rows, directory)? || any_within(rows, trees, &[directory].into())?)
 }
 
-/// Refuses to put `directory` under versioning if a mirror writes to a directory below it, because its rounds would then fail.
-pub(crate) fn refuse_versions_above(tx: &Tx<'_>, directory: Ino) -> Result<(), ApplyError> {
-    let trees = Vec::from_iter(read_only_trees(tx.rows())?);
-    match tx.is_upgraded() && any_within(tx.rows(), trees, &[directory].into())? {
+/// Refuses to put `directory` under versioning if an end of a mirror is in it. A target's rounds would fail, and a source could not
+/// switch. If `directory` `is_top` of the versioned tree, it may be a source itself.
+pub(crate) fn refuse_versions_above(tx: &Tx<'_>, directory: Ino, is_top: bool) -> Result<(), ApplyError> {
+    if !tx.is_upgraded() {
+        return Ok(());
+    }
+    let mut ends = Vec::from_iter(read_only_trees(tx.rows())?);
+    for (end, _) in key::scan_prefix::<MirrorKey>(tx.rows(), MirrorKey::ALL, MIRRORS_MAX)? {
+        // A source inside a target cannot switch anyway, and must not stop that target's rounds.
+        let is_exempt = (is_top && end.root == directory) || is_read_only(tx.rows(), end.root)?;
+        if !is_exempt {
+            ends.push(end.root);
+        }
+    }
+    match any_within(tx.rows(), ends, &[directory].into())? {
         true => Err(MirrorRefusal::InVersioned.into()),
         false => Ok(()),
     }

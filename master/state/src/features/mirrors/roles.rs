@@ -54,8 +54,8 @@ pub(crate) fn run(
         | MirrorAction::Takeover(TakeoverAction::Refresh(_)) => ends::find_for_peer(tx.rows(), end)?,
         _ => ends::find(tx.rows(), end)?,
     };
-    // Old versions are stored at the top of their versioned directory, so no round may write into a part of one. A source that has
-    // become such a part goes on sending its current files.
+    // Old versions are stored at the top of their versioned directory, so no round may write into a part of one. A source that
+    // became such a part before level 6 goes on sending its current files.
     let stays_source = row.state.role == Source
         && !matches!(
             action,

@@ -57,7 +57,7 @@ pub(crate) fn arrive(
         return Err(VersionRefusal::Nested.into());
     }
     if inode.is_directory() {
-        mirror_guard::refuse_versions_above(tx, ino)?;
+        mirror_guard::refuse_versions_above(tx, ino, false)?;
     }
     if is_tree(tx, ino, inode)? {
         for (file, paths) in trees::files_to_move(tx, ino)? {

@@ -72,7 +72,7 @@ pub(crate) fn change(
     if old.is_none() {
         check_suitable(tx, path, ino, &inode)?;
         mirror_guard::refuse_in_rehearsal(tx.rows(), ino)?;
-        mirror_guard::refuse_versions_above(tx, ino)?;
+        mirror_guard::refuse_versions_above(tx, ino, true)?;
         version_index::count(tx, ino, 1, u64::saturating_add)?;
     }
     inode.versions = Some(VersionRole::Directory(new));

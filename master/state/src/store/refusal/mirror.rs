@@ -94,7 +94,9 @@ impl MirrorRefusal {
             Self::ItemsMissing => "run the round again, with a release that has `gabion mirror takeover`",
             Self::InRehearsal => "try this in another directory",
             Self::OutsideMirror => "issue a key of this cluster instead",
-            Self::InVersioned => "mirror the whole versioned directory",
+            Self::InVersioned => {
+                "mirror the whole versioned directory, or enable versioning on the mirror's own directory"
+            }
             Self::SnapshotNeeded => "the next round removes it, and so does `gabion mirror remove`",
             Self::NoCommonSnapshot | Self::Differs => {
                 "if masters were restored from a backup, remove the mirror at both sites, and create it again with --adopt"

@@ -466,20 +466,22 @@ fn a_repair_covers_the_versions_and_copies_in_the_directory_and_no_others() {
 }
 
 #[test]
-fn only_the_source_of_a_mirror_can_become_part_of_a_versioned_directory() {
+fn no_end_of_a_mirror_can_become_part_of_a_versioned_directory() {
     let (mut source, mut target) = pair_at(6);
-    let end = source.end();
-    for world in [&mut source, &mut target] {
-        world.run(mkdir("/above")).unwrap();
-    }
-    source.change_versions("/above", VersionChange::Enable);
+    let enable = |at: &str| {
+        let (path, change) = (path(at), VersionChange::Enable.into());
+        ClientCommand::ChangeAttributes { path, change }
+    };
+    let refused = Refusal::Mirror(reply::MirrorRefusal::InVersioned);
+    source.run(enable("/out")).unwrap();
+    assert_eq!(source.run(rename("/m", "/out/m", false)).unwrap_err(), refused);
+    source.run(mkdir("/above")).unwrap();
     source.run(rename("/m", "/above/m", false)).unwrap();
-    let mut act = |action| source.run(ClientCommand::Mirror(Box::new(MirrorCommand { end, action })));
-    act(MirrorAction::Offer).unwrap();
-    act(MirrorAction::Demote).unwrap_err();
+    assert_eq!(source.run(enable("/above")).unwrap_err(), refused);
+    source.run(enable("/above/m")).unwrap();
 
-    target.run(mkdir("/above/t")).unwrap();
-    let (root, peer) = (target.inode_at("/above/t"), target.mirror().peer);
+    target.run(mkdir("/out/t")).unwrap();
+    let (root, peer) = (target.inode_at("/out/t"), target.mirror().peer);
     let action = MirrorAction::Create(NewMirror {
         name: "t".to_owned(),
         role: MirrorRole::Target,
@@ -491,9 +493,17 @@ fn only_the_source_of_a_mirror_can_become_part_of_a_versioned_directory() {
     target
         .run(ClientCommand::Mirror(Box::new(MirrorCommand { end, action })))
         .unwrap();
-    let (path, change) = (path("/above"), VersionChange::Enable.into());
-    let refusal = target
-        .run(ClientCommand::ChangeAttributes { path, change })
-        .unwrap_err();
-    assert_eq!(refusal, Refusal::Mirror(reply::MirrorRefusal::InVersioned));
+    assert_eq!(target.run(enable("/out")).unwrap_err(), refused);
+}
+
+#[test]
+fn a_source_in_a_versioned_directory_from_before_the_upgrade_keeps_sending() {
+    let (mut source, _) = pair_at(5);
+    let end = source.end();
+    source.change_versions("/out", VersionChange::Enable);
+    source.run(rename("/m", "/out/m", false)).unwrap();
+    source.machine.apply(&Command::SetLevel { level: 6 }).0.unwrap();
+    let mut act = |action| source.run(ClientCommand::Mirror(Box::new(MirrorCommand { end, action })));
+    act(MirrorAction::Offer).unwrap();
+    act(MirrorAction::Demote).unwrap_err();
 }
