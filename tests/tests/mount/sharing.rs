@@ -136,8 +136,28 @@ fn a_flag_of_one_write_decides_whether_it_appends() {
 fn a_failed_direct_write_keeps_what_another_machine_has_added() {
     needs!();
     let cluster = Cluster::borrowed();
-    let mounts = [(); 2].map(|()| Mount::start(&cluster, &["--cache", "1h"]));
-    let [mut one, mut other] = mounts.each_ref().map(Mount::program);
+    fail_direct_writes(&cluster, &Mount::start(&cluster, &["--cache", "1h"]), true);
+}
+
+#[test]
+fn a_failed_direct_write_keeps_it_too_if_the_mount_cannot_inspect_the_program() {
+    needs!("unshare");
+    let cluster = Cluster::borrowed();
+    let mount = Mount::prepare(&cluster);
+    let script = "cd /; exec unshare --pid --kill-child gabion-mount -f --cache 1h / $M";
+    let _serving = mount.background_shell(script).start();
+    until("the mount is there", DEADLINE, || mount.is_mounted().then_some(()));
+    fail_direct_writes(&cluster, &mount, false);
+    // A program that pads its last block cuts the padding off again.
+    let mut program = mount.program();
+    program.run("f = open('padded', O_CREAT | O_RDWR | O_DIRECT); write(f, mmap.mmap(-1, 4096)); ftruncate(f, 9)");
+    assert_eq!(program.run("stat('padded').st_size"), "9");
+}
+
+/// Makes direct writes fail in `mount` after another machine has extended their files.
+fn fail_direct_writes(cluster: &Cluster, mount: &Mount, may_inspect: bool) {
+    let other_mount = Mount::start(cluster, &["--cache", "1h"]);
+    let [mut one, mut other] = [mount, &other_mount].map(Mount::program);
     one.run("mkdir('q')");
     let quota = ["quota", "set", "/q", "--bytes", "64KiB"];
     cluster.operator().args(quota).run().ok();
@@ -159,7 +179,8 @@ fn a_failed_direct_write_keeps_what_another_machine_has_added() {
         ("O_DIRECT", asynchronous, "EFAULT"),
         ("0", set_later.as_str(), "EFAULT"),
     ];
-    for (number, (flag, call, errno)) in cases.into_iter().enumerate() {
+    let cases = cases.into_iter().filter(|(flag, ..)| may_inspect || *flag != "0");
+    for (number, (flag, call, errno)) in cases.enumerate() {
         let path = format!("path = Path('q/{number}')");
         one.run(&format!(
             "{path}; path.write_bytes(b'a'); f = open(path, O_RDWR | {flag}); fstat(f)"
@@ -169,6 +190,10 @@ fn a_failed_direct_write_keeps_what_another_machine_has_added() {
         ));
         one.fails(call, errno);
         other.run("assert path.read_bytes() == b'ab'");
+        if !may_inspect {
+            one.fails("ftruncate(f, 1)", "EIO");
+            one.run("assert fstat(f).st_size == 2");
+        }
         one.run("ftruncate(f, 1)");
         other.run("assert path.read_bytes() == b'a'");
     }

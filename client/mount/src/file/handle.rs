@@ -23,7 +23,7 @@ use super::open::OpenFile;
 use super::read_turns::ReaderId;
 use super::write_flags::WriteFlags;
 use crate::file::space::Room;
-use crate::kernel::callers::{SystemCall, has_direct_flag};
+use crate::kernel::callers::SystemCall;
 use crate::lifecycle::journal::format::{ALL_STORED, ParkedHandle, REPORTED_LOSS, Record, SavedHandle};
 use crate::locks::Author;
 use crate::posix::errors::{Errno, Result, by_inode};
@@ -50,8 +50,8 @@ pub(crate) struct Handle {
     /// Shared while an edit is on its way to the file.
     editing: RwLock<()>,
     write_flags: Mutex<WriteFlags>,
-    /// Whether its last write with `O_DIRECT` has failed, and no truncation has followed.
-    has_failed_directly: AtomicBool,
+    /// Whether it has had `O_DIRECT` or has seen a direct write fail. `fcntl` can set that flag after the `open`.
+    may_roll_back: AtomicBool,
     read_ahead: ReadAhead,
     /// The room under the file's quotas. Each handle has its own, so that a program sees all that was stored before its `open`.
     pub(crate) quota: Room,
@@ -121,7 +121,7 @@ impl Handle {
             }),
             editing: RwLock::default(),
             write_flags: Mutex::default(),
-            has_failed_directly: AtomicBool::new(false),
+            may_roll_back: AtomicBool::new(flags.contains(OFlag::O_DIRECT)),
             read_ahead: ReadAhead::default(),
             quota: Room::default(),
         }
@@ -227,29 +227,18 @@ impl Handle {
 
     /// Records the outcome of a write whose descriptor has `flags`.
     pub(crate) fn note_write(&self, flags: OFlag, has_failed: bool) {
-        if flags.contains(OFlag::O_DIRECT) {
-            self.has_failed_directly.store(has_failed, Ordering::Relaxed);
+        if flags.contains(OFlag::O_DIRECT) || (self.is_direct && has_failed) {
+            self.may_roll_back.store(true, Ordering::Relaxed);
         }
     }
 
-    /// Returns whether a truncation comes from the kernel, and not from the program of `thread`. If a write with `O_DIRECT` fails to
-    /// extend a file, the kernel cuts it to the length that this machine knows, which would remove what others have added. The request
-    /// is the same as that of `ftruncate`.
-    pub(crate) async fn is_rollback(&self, thread: Option<u32>) -> bool {
-        let has_failed = self.has_failed_directly.swap(false, Ordering::Relaxed);
-        let Some(call) = Box::pin(SystemCall::of(thread)).await else {
-            return has_failed;
-        };
-        match call.number {
-            libc::SYS_ftruncate => false,
-            // A write can also fail before it reaches the mount, and `fcntl` can have set the flag.
-            libc::SYS_io_submit => true,
-            libc::SYS_write | libc::SYS_writev | libc::SYS_pwrite64 | libc::SYS_pwritev | libc::SYS_pwritev2 => {
-                has_failed
-                    || self.flags.contains(OFlag::O_DIRECT)
-                    || Box::pin(has_direct_flag(thread, call.arguments[0])).await
-            }
-            _ => has_failed,
+    /// Returns whether a truncation may come from the kernel, and not from the program of `thread`. If a direct write fails to extend a
+    /// file, the kernel cuts it to the length that this machine knows. The request is the same as that of `ftruncate`, and the write
+    /// may have failed before it reached the mount.
+    pub(crate) async fn may_be_rollback(&self, thread: Option<u32>) -> bool {
+        match Box::pin(SystemCall::of(thread)).await {
+            Some(call) => call.number != libc::SYS_ftruncate,
+            None => self.may_roll_back.load(Ordering::Relaxed),
         }
     }
 

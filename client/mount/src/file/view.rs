@@ -25,6 +25,8 @@ pub(super) struct View {
     answer: Answer,
     /// The length that the kernel has last asked for and got.
     told_length: u64,
+    /// The least and the greatest length that the kernel may have, if it may have missed a change of the length.
+    missed: Option<(u64, u64)>,
     /// When the masters were asked for the attributes that the kernel may be relying on.
     told: Option<Instant>,
     /// `None` if every edit is stored.
@@ -71,6 +73,7 @@ impl View {
         let is_stale = pages != Some(known.generation);
         Self {
             told_length: known.entry.length,
+            missed: None,
             told: Some(asked),
             unstored: None,
             pages: known.generation,
@@ -138,6 +141,7 @@ impl View {
         }
         if self.has_shrunk || (self.has_grown && !has_several_readers) {
             (self.has_shrunk, self.has_grown) = (false, false);
+            self.forget_missed();
             return Some(self.length());
         }
         untold.filter(|_| is_for_read && self.stale_from.is_some())
@@ -153,9 +157,29 @@ impl View {
             stat.lifetime = Duration::ZERO;
         }
         if has_asked {
+            if length == self.told_length && length == self.length() {
+                self.forget_missed();
+            }
             self.told_length = length;
         }
         self.told = self.answer.asked().filter(|_| !stat.lifetime.is_zero());
+    }
+
+    /// Records that the kernel may keep the length `old`, although the file has another one.
+    fn miss(&mut self, old: u64) {
+        let (least, greatest) = self.missed.unwrap_or((old, old));
+        self.missed = Some((least.min(old), greatest.max(old)));
+    }
+
+    /// Records that the kernel takes the present length. It ignores an answer during which it writes.
+    fn forget_missed(&mut self) {
+        self.missed.take_if(|_| self.unstored.is_none());
+    }
+
+    /// Returns whether the kernel may wrongly take `length` for that of the file. Its own writes can have added to an old length.
+    pub(super) fn may_kernel_assume(&self, length: u64) -> bool {
+        self.missed
+            .is_some_and(|(least, greatest)| (least..=greatest.max(self.length())).contains(&length))
     }
 
     /// Prepares a notice that makes the kernel drop its attributes. If that is safe, this returns when the masters were asked for them.
@@ -173,6 +197,7 @@ impl View {
     pub(super) fn looked_up(&mut self, length: u64) {
         if length != self.told_length {
             self.mark_stale(0);
+            self.miss(length);
             self.has_shrunk = self.length() < length;
             (self.told_length, self.told) = (length, None);
         }
@@ -235,6 +260,7 @@ impl View {
     pub(super) fn edit(&mut self, edit: &Edit, now: FileTime) {
         let before = self.length();
         self.untold = None;
+        self.missed.take_if(|_| matches!(edit, Edit::Truncate(_)));
         // A file that was merely opened while empty must not slow its own writers down.
         self.told_shorter.take_if(|_| !self.is_contended);
         let length = edit.length_after(before);
@@ -322,6 +348,9 @@ impl View {
         change(self);
         self.has_shrunk |= self.length() < length;
         self.has_grown |= self.length() > length;
+        if self.length() != length {
+            self.miss(length);
+        }
         let without_own = self.known().generation.wrapping_sub(self.in_flight);
         let has_other_changes = without_own != self.pages && !is_older(without_own, self.pages);
         if has_other_changes {

@@ -1,5 +1,6 @@
 //! Reading and setting attributes.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gabion_client::{AttributeChange, AttributeFilter, FsPath, Metadata};
@@ -10,7 +11,7 @@ use nix::fcntl::OFlag;
 use super::tables::Filesystem;
 use crate::cache::metadata::Cache;
 use crate::context::Change;
-use crate::file::{Edit, EditOptions, ReaderId};
+use crate::file::{Edit, EditOptions, OpenFile, ReaderId};
 use crate::kernel::callers::Caller;
 use crate::locks::Author;
 use crate::posix::attributes::{Stat, Update};
@@ -159,15 +160,15 @@ impl Filesystem {
                 Some(number) => self.handles.get(number)?,
                 None => self.handle(node, OFlag::O_WRONLY, caller).await?.into(),
             });
-            if !is_by_path && handle.is_rollback(caller.thread).await {
-                return Err(Errno::EIO);
+            let may_be_rollback = !is_by_path && handle.may_be_rollback(caller.thread).await;
+            if !may_be_rollback || Box::pin(self.check_doubtful_truncation(node, &handle.file, length)).await? {
+                let options = EditOptions {
+                    drops_privileges,
+                    ..EditOptions::default()
+                };
+                self.edit(handle, Edit::Truncate(length), options, caller).await?;
+                handle.sync().await?;
             }
-            let options = EditOptions {
-                drops_privileges,
-                ..EditOptions::default()
-            };
-            self.edit(handle, Edit::Truncate(length), options, caller).await?;
-            handle.sync().await?;
             if is_by_path {
                 handle.file.end_draft().await;
             }
@@ -186,6 +187,24 @@ impl Filesystem {
         // The answer may have revealed stale pages, which cannot be dropped during this request. So the next read must ask again.
         let is_open = self.files.get(node).is_some();
         Ok(if is_open { stat.uncached() } else { stat })
+    }
+
+    /// Checks a truncation that the kernel may have sent to restore the length that it knows, and returns whether it must be stored.
+    /// Fails with `EIO` if it could undo another machine's change. The kernel ignores that error.
+    async fn check_doubtful_truncation(&self, node: Node, file: &Arc<OpenFile>, length: u64) -> Result<bool> {
+        file.flush().await?;
+        let asked = Instant::now();
+        match self.ask(node, AttributeFilter::for_stat()).await {
+            // No other machine changes a removed file.
+            Err(Errno::ESTALE) => {}
+            found => _ = self.learn(node, found?, asked),
+        }
+        match file.length() == length {
+            // Storing it could only remove what another machine is adding at this moment.
+            true => Ok(false),
+            false if file.may_kernel_assume(length) => Err(Errno::EIO),
+            false => Ok(true),
+        }
     }
 
     /// Sets attributes after the buffered edits of `node`, in the same command if possible.

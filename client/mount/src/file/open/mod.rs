@@ -264,6 +264,11 @@ impl OpenFile {
         stat
     }
 
+    /// Returns whether the kernel may wrongly take `length` for that of the file.
+    pub(crate) fn may_kernel_assume(&self, length: u64) -> bool {
+        self.state().view.may_kernel_assume(length)
+    }
+
     /// Records that `thread` makes another call, so its last `read` has returned.
     pub(crate) fn end_turn(&self, thread: Option<u32>) {
         self.turns.end_thread(thread);

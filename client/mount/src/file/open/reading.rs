@@ -34,7 +34,7 @@ impl OpenFile {
         outcome(awaited).await.map(|()| overlay)
     }
 
-    pub(in crate::file) fn length(&self) -> u64 {
+    pub(crate) fn length(&self) -> u64 {
         self.state().view.length()
     }
 

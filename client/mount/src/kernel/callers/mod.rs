@@ -5,7 +5,7 @@ mod threads;
 
 use crate::posix::nodes::Node;
 pub(crate) use calls::{CallerId, Calls, Retry, Rival};
-pub(crate) use threads::{SystemCall, has_direct_flag, parse_proc, program_of, until_scheduled};
+pub(crate) use threads::{SystemCall, parse_proc, program_of, until_scheduled};
 
 /// A thread that waits for the answer to its request.
 #[derive(Debug, Clone, Copy)]

@@ -5,7 +5,7 @@ use std::io::{self, Read as _};
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use nix::libc::{O_DIRECT, c_long};
+use nix::libc::c_long;
 use procfs_core::FromRead;
 use procfs_core::process::{Stat, Status};
 
@@ -56,15 +56,6 @@ impl SystemCall {
         }
         Some(Self { number, arguments })
     }
-}
-
-/// Returns whether the `descriptor` of `thread` is known to have `O_DIRECT`.
-pub(crate) async fn has_direct_flag(thread: Option<u32>, descriptor: u64) -> bool {
-    let about = read_proc(thread, &format!("fdinfo/{descriptor}"))
-        .await
-        .unwrap_or_default();
-    let flags = about.lines().find_map(|line| line.strip_prefix("flags:"));
-    flags.is_some_and(|octal| i32::from_str_radix(octal.trim(), 8).is_ok_and(|bits| bits & O_DIRECT != 0))
 }
 
 /// Waits while `thread` is runnable and gets no processor. Afterwards it has acted on the answers that it has received.
