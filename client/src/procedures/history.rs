@@ -5,15 +5,15 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
 pub use gabion_protocol::messages::master::{Author, EarlierState, HistoryEvent, Store};
-use gabion_protocol::messages::master::{FormerName, HistoryPart};
+use gabion_protocol::messages::master::{HistoryPart, Lead};
 use gabion_protocol::permissions::{Account, Permissions, READ};
 use gabion_protocol::setup::shell_word;
 use gabion_protocol::text::printable;
 
-use crate::{Client, Error, FsPath};
+use crate::{Client, Error, FsPath, Ino};
 
-/// The most former paths that are searched. In a versioned directory, each save through a temporary name adds one.
-const FORMER_PATHS_MAX: usize = 1024;
+/// The most other names that are searched. Each save through a temporary name adds one.
+const LEADS_MAX: usize = 1024;
 
 /// What [`list`] returns.
 #[derive(Debug, Clone)]
@@ -43,77 +43,52 @@ pub struct History {
     pub states: Vec<EarlierState>,
     /// Whether the [`Options`] may have left some out.
     pub is_cut: bool,
-    /// The path without symlinks, and those that it had before its renames.
-    paths: Vec<FsPath>,
+    /// The path without symlinks.
+    path: Option<FsPath>,
+    /// The inodes and the stores of the states that were found.
+    seen: BTreeSet<(Ino, Option<(FsPath, String)>)>,
     /// How many states were found in snapshots of each name.
     sightings: BTreeMap<String, usize>,
 }
 
-/// Returns the history of `path`, at which nothing need be now. It follows renames. The history of a directory includes what was removed
-/// or replaced below it. Of consecutive snapshots that have the same file, only the newest is listed.
+/// Returns the history of `path`, at which nothing need be now.
+///
+/// It has all states under that name, and below it for a directory. Under the other names of its files, it has the states of those files
+/// and of the ones that have ended there. Of consecutive snapshots that have the same file, only the newest is listed.
 ///
 /// # Errors
 /// A denial if the key may not read `path`, and any error of reaching the masters ([`Error`]).
 pub async fn list(client: &Client, path: &FsPath, options: &Options) -> Result<History, Error> {
     let (mut history, mut examined) = (History::default(), 0);
-    let (path, until) = (path.clone(), u64::MAX);
-    let mut waiting = VecDeque::from([(FormerName { path, until }, HistoryPart::Snapshots(None))]);
-    // Several paths can lead to the same state.
-    let mut seen = BTreeSet::new();
-    // A file can have had a path twice, so each one comes with the revision up to which it is searched.
+    let mut waiting = VecDeque::from([(None::<Lead>, HistoryPart::Snapshots(None))]);
+    // A name can lead here several times, so each one comes with the revision up to which it is searched.
     let mut searched = BTreeMap::new();
-    while let Some((name, part)) = waiting.pop_front() {
-        let is_former = name.until != u64::MAX;
-        let is_about_present = matches!(part, HistoryPart::Snapshots(_));
-        let (resolved, mut page) = match client.history_page(&name.path, part).await {
-            // A symlink has taken the place of a former directory.
-            Ok((resolved, _)) if is_former && resolved != name.path => continue,
-            Err(error) if is_former && (error.is_permission_denied() || error.is_not_found()) => continue,
-            page => page?,
-        };
-        if history.paths.is_empty() {
-            searched.insert(resolved.clone(), u64::MAX);
-            history.paths.push(resolved);
-        }
+    let (mut ended, mut undecided) = (BTreeSet::new(), Vec::new());
+    while let Some((lead, part)) = waiting.pop_front() {
+        let (resolved, mut page) = client.history_under(path, lead.as_ref(), part).await?;
+        history.path = Some(resolved);
         examined += page.states.len();
-        if is_former && is_about_present {
-            // The masters also follow the inode that has this path now, which is another one.
-            page.former_names.clear();
-            page.states.retain(|state| state.path == name.path);
-        }
-        // What has left a former path after the rename is another file, and so are its earlier names.
-        let kept = page.kept_names.into_iter().filter(|(left, _)| *left <= name.until);
-        for former in page.former_names.into_iter().chain(kept.map(|(_, former)| former)) {
-            let is_new = former.until <= name.until && searched.get(&former.path) < Some(&former.until);
-            if is_new && history.paths.len() > FORMER_PATHS_MAX {
-                history.is_cut = true;
-            } else if is_new {
-                searched.insert(former.path.clone(), former.until);
-                history.paths.push(former.path.clone());
-                waiting.push_back((former, HistoryPart::Snapshots(None)));
-            }
-        }
-        // Another file has used this name before, and its states belong to the path where it went.
-        for (ino, path) in page.moved_away {
-            if is_former && !searched.contains_key(&path) {
-                page.states.retain(|state| state.metadata.entry.ino != ino);
-            }
-        }
         for state in page.states {
-            let snapshot = match &state.store {
-                Store::Snapshot { directory, name } => Some((directory.to_string(), name.clone())),
-                _ => None,
-            };
-            if state.revision <= name.until && seen.insert((state.metadata.entry.ino, snapshot.clone())) {
-                if let Some((_, snapshot)) = snapshot {
-                    *history.sightings.entry(snapshot).or_default() += 1;
-                }
-                if may_read(options.reader.as_ref(), &state) {
-                    history.states.push(state);
-                }
+            ended.extend(state.has_ended.then_some(state.file));
+            match lead.as_ref().is_none_or(|lead| lead.is_own) || state.is_present_file || state.has_ended {
+                true => history.add(state, options),
+                false => undecided.push(state),
             }
         }
-        waiting.extend(page.next.map(|next| (name, next)));
+        // The present name comes first, so that a snapshot shows a file with hard links under that one.
+        if let Some(next) = page.next {
+            waiting.push_front((lead, next));
+        }
+        page.former_names.sort_by_key(|lead| Reverse(lead.until));
+        for lead in page.former_names {
+            let name = (lead.path.clone(), lead.directory, lead.is_own);
+            if searched.len() > LEADS_MAX {
+                history.is_cut = true;
+            } else if searched.get(&name) < Some(&lead.until) {
+                searched.insert(name, lead.until);
+                waiting.push_back((Some(lead), HistoryPart::Snapshots(None)));
+            }
+        }
         if history.states.len() > options.limit.saturating_mul(2) {
             history.keep_newest(options.limit);
         }
@@ -121,6 +96,9 @@ pub async fn list(client: &Client, path: &FsPath, options: &Options) -> Result<H
             history.is_cut |= !waiting.is_empty();
             break;
         }
+    }
+    for state in undecided.into_iter().filter(|state| ended.contains(&state.file)) {
+        history.add(state, options);
     }
     history.keep_newest(options.limit);
     Ok(history)
@@ -134,6 +112,21 @@ fn may_read(reader: Option<&Account>, state: &EarlierState) -> bool {
 }
 
 impl History {
+    /// Adds `state`, unless another name has led to it already or the reader may not see it.
+    fn add(&mut self, state: EarlierState, options: &Options) {
+        let snapshot = match &state.store {
+            Store::Snapshot { directory, name } => Some((directory.clone(), name.clone())),
+            _ => None,
+        };
+        if self.seen.insert((state.metadata.entry.ino, snapshot.clone())) {
+            if let Some((_, name)) = snapshot {
+                *self.sightings.entry(name).or_default() += 1;
+            }
+            self.states
+                .extend(may_read(options.reader.as_ref(), &state).then_some(state));
+        }
+    }
+
     /// Sorts the states, and drops repeated ones and those beyond `limit`.
     fn keep_newest(&mut self, limit: usize) {
         self.states
@@ -160,18 +153,8 @@ impl History {
     /// Returns the path that a `state` of this history would have now, after all renames.
     #[must_use]
     pub fn present_path(&self, state: &EarlierState) -> FsPath {
-        let is_snapshot = matches!(state.store, Store::Snapshot { .. });
-        let above = self.paths.iter().filter(|path| !is_snapshot && path.holds(&state.path));
-        let depth = above.map(|path| path.names().count()).max().unwrap_or(usize::MAX);
-        let join = |top: &FsPath| {
-            state
-                .path
-                .names()
-                .skip(depth)
-                .try_fold(top.clone(), |path, name| path.join(name))
-                .ok()
-        };
-        self.paths.first().and_then(join).unwrap_or_else(|| state.path.clone())
+        let join = |top: FsPath| state.below.iter().try_fold(top, |path, name| path.join(name)).ok();
+        self.path.clone().and_then(join).unwrap_or_else(|| state.path.clone())
     }
 
     /// Returns the shell command that brings a `state` of this history back to its [present path](Self::present_path). Whatever is at

@@ -17,6 +17,8 @@ struct Record {
     /// The snapshot, the number in the trash or the version.
     id: String,
     path: String,
+    /// Whether it is a state of the inode that has the path now; `None` for what was below a directory.
+    same_file: Option<bool>,
     kind: &'static str,
     bytes: u64,
     by: Option<String>,
@@ -41,6 +43,7 @@ impl Record {
             store,
             id,
             path: state.path.to_string(),
+            same_file: state.below.is_empty().then_some(state.is_present_file),
             kind: kind_name(&state.metadata.entry.kind),
             bytes: state.metadata.entry.length,
             by: history::author(state),
@@ -74,6 +77,11 @@ pub(crate) async fn run(context: &Context, arguments: History) -> Result<(), Fai
             .words("event", |record| record.event)
             .names("by", |record| record.by.as_deref().unwrap_or("-"))
             .sizes("size", printing.bytes, |record| record.bytes)
+            .words("file", |record| match record.same_file {
+                Some(true) => "this",
+                Some(false) => "other",
+                None => "-",
+            })
             .names("path", |record| &record.path)
             .words("restore with", |record| &record.command)
             .table()

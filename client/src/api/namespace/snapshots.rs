@@ -60,9 +60,20 @@ impl Client {
 
     /// Returns the page of the history of `path` that begins at `part`, and that path without symlinks.
     pub(crate) async fn history_page(&self, path: &FsPath, part: HistoryPart) -> Result<(FsPath, HistoryPage), Error> {
+        self.history_under(path, None, part).await
+    }
+
+    /// As [`Self::history_page`], for the states under the name to which a `lead` points.
+    pub(crate) async fn history_under(
+        &self,
+        path: &FsPath,
+        lead: Option<&gabion_protocol::messages::master::Lead>,
+        part: HistoryPart,
+    ) -> Result<(FsPath, HistoryPage), Error> {
         let query = Query::History {
             path: path.clone(),
             part,
+            lead: lead.cloned().map(Box::new),
         };
         let answer = self.state.masters.query(query).await;
         unpack!(answer, Response::History { path, page } => (path, page))

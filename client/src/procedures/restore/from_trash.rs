@@ -367,8 +367,11 @@ impl Comparison<'_> {
             let mut former_names = Vec::new();
             for part in [HistoryPart::Snapshots(None), HistoryPart::Trash(None)] {
                 let page = known(self.client.history_page(top, part).await)?.map(|(_, page)| page);
-                let (live, kept) = page.map(|all| (all.former_names, all.kept_names)).unwrap_or_default();
-                former_names.extend(live.into_iter().chain(kept.into_iter().map(|(_, former)| former)));
+                former_names.extend(
+                    page.into_iter()
+                        .flat_map(|page| page.former_names)
+                        .filter(|former| former.is_own),
+                );
             }
             for former in former_names {
                 for mut entry in self.client.trash_below(&[&former.path]).await? {

@@ -158,7 +158,16 @@ fn add_returned_links(removed: &mut Vec<Lost>, returned: Vec<Lost>) {
 
 impl Comparison<'_> {
     pub(super) async fn with_version(&mut self, path: &FsPath, id: Option<VersionId>) -> Result<(), Error> {
-        self.aim(self.resolve(path).await?).await?;
+        // A symlink may have taken the place of the version's directory.
+        let literally = self.client.at(Ino::ROOT).no_symlinks();
+        let is_literal =
+            self.options.to.is_some() && id.is_some() && literally.find_version(path, id, filter()).await.is_ok();
+        let source = if is_literal {
+            path.clone()
+        } else {
+            self.resolve(path).await?
+        };
+        self.aim(source).await?;
         let versions = self.versions_of_source().await?;
         let found = match id {
             Some(id) => {

@@ -59,6 +59,7 @@ fn line(found: &Found, state: &EarlierState, present: &FsPath) -> Html {
                     }
                     (name(&below))
                 }
+                @if !state.is_present_file && state.below.is_empty() && state.path != found.path { div.detail { "another file" } }
             }
             td.size { (size(entry.length)) }
             td.time {

@@ -156,8 +156,9 @@ impl Master {
                 page.more |= cut_trash(&mut page.entries);
                 Ok(Response::Trash(page))
             }),
-            Query::History { path, part } => at_path("list the history of", path, move |view, path| {
-                read::earlier_states::page(view, path, &part).map(|(path, page)| Response::History { path, page })
+            Query::History { path, part, lead } => at_path("list the history of", path, move |view, path| {
+                read::earlier_states::page(view, path, lead.as_deref(), &part)
+                    .map(|(path, page)| Response::History { path, page })
             }),
             Query::S3Keys { root, after } => {
                 let asker = asker.holder();

@@ -76,7 +76,7 @@ fn queries(target: &Target, session: SessionId) -> Vec<(Needs, Call)> {
         Read: AboutSnapshots(SnapshotQuery::Diff { older: directory(), newer: directory(), after: None }),
         Read: Trash { after: None, limit: 9 },
         Read: TrashBelow { path: path("/t/a/d"), after: None },
-        Read: History { path: file(), part: HistoryPart::Snapshots(None) },
+        Read: History { path: file(), part: HistoryPart::Snapshots(None), lead: None },
         Manage: S3Keys { root: path("/t/a/d"), after: String::new() },
         Manage: S3KeyNames { root: path("/t/a/d"), after: String::new() },
         Read: Trashed { what: target.trash.clone() },

@@ -15,8 +15,8 @@ use super::slot::Slot;
 use super::{lookup, read};
 use crate::store::key::{
     self, AttributesKey, Body, Dentry, DentryKey, FormerPlace, HistoryKey, Inode, InodeKey, Key, Kind, LastHolder,
-    LastHolderKey, LastPlace, LastState, LastStateKey, OldValue, Parent, Revision, SuccessorKey, Trail, TrashKey,
-    TrashPathKey, TrashRecord, TrashedNameKey, Value as _,
+    LastHolderKey, LastPlace, LastState, LastStateKey, OldValue, Parent, RenamedKey, Revision, SuccessorKey, Trail,
+    TrashKey, TrashPathKey, TrashRecord, TrashedNameKey, Value as _,
 };
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::Tx;
@@ -27,8 +27,6 @@ const FORMER_NAMES_MAX: usize = 6;
 const DEPARTED_MAX: usize = 64;
 /// The most hard links whose directories an earlier state is compared with.
 const LINKS_MAX: usize = 4;
-/// A file that is renamed within this many milliseconds probably had a temporary name.
-const TEMPORARY_MS: u64 = 60_000;
 /// The most paths of a directory under which the trash is searched.
 const PATHS_MAX: usize = 16;
 /// The most entries of the trash that are passed one by one in the search for an older one.
@@ -105,6 +103,12 @@ pub(crate) fn copy(
     };
     if let Some(directory) = directory_of(tx.rows(), inode, path)? {
         leave(tx, copy, (directory, name));
+    }
+    if original.is_none()
+        && let (Some(own), Some(trail)) = (&mut copy.trail, &inode.trail)
+    {
+        own.former_names.clone_from(&trail.former_names);
+        own.former_links.clone_from(&trail.former_links);
     }
     if let Some(place) = last_place_mut(copy) {
         place.original = original;
@@ -212,7 +216,7 @@ fn climb(
     Ok(false)
 }
 
-/// Records that the inode `ino` is being renamed from `path`. A temporary name is not worth its space, unless earlier states have it too.
+/// Records that the inode `ino` is being renamed from `path`.
 pub(crate) fn rename(
     tx: &mut Tx<'_>,
     (ino, inode): (Ino, &mut Inode),
@@ -224,20 +228,10 @@ pub(crate) fn rename(
     let Some(directory) = directory_of(tx.rows(), inode, path)? else {
         return Ok(());
     };
-    let is_in_trash = !inode.is_directory()
-        && to.as_str().strip_suffix('~') != Some(path.as_str())
-        && may_be_in_trash(tx, path)?
-        && succeed(tx, (directory, path), inode, &LastHolder { ino, removed: None })?;
-    let is_young = inode.placed.is_some_and(|placed| tx.now() < placed.plus(TEMPORARY_MS));
-    let has_past = is_in_trash
-        || inode.has_no_content()
-        || inode.posix.was_linked
-        || inode.stored_version().is_some()
-        || !inode.former_names().is_empty();
-    // An editor moves `f` to `f~` before it saves.
-    if !is_young || has_past || to.as_str().starts_with(path.as_str()) {
-        add_former_name(inode, (directory, path), (tx.moment(), tx.client_clocks().wall_ms));
+    if !inode.is_directory() && to.as_str().strip_suffix('~') != Some(path.as_str()) && may_be_in_trash(tx, path)? {
+        succeed(tx, (directory, path), inode, &LastHolder { ino, removed: None })?;
     }
+    add_former_name(inode, (directory, path), (tx.moment(), tx.client_clocks().wall_ms));
     let above = |path: &FsPath| path.parent_and_name().map(|(above, _)| above);
     if inode.has_no_content() && above(path) != above(to) && Slot::of(tx.rows(), path)?.is_some() {
         note_departure(tx, directory, ino)?;
@@ -245,8 +239,7 @@ pub(crate) fn rename(
     Ok(())
 }
 
-/// Records that a mirror moves the inode `ino`, which had `path` in `directory` when the round began. That name was not temporary,
-/// because a snapshot has it.
+/// Records that a mirror moves the inode `ino`, which had `path` in `directory` when the round began.
 pub(crate) fn rename_in_mirror(
     tx: &mut Tx<'_>,
     (ino, inode): (Ino, &mut Inode),
@@ -271,7 +264,7 @@ pub(super) fn add_former_name(
     // A restore must know where an entry without versions was at any time.
     let needs_all = inode.has_no_content();
     let names = &mut inode.trail.get_or_insert_default().former_names;
-    names.retain(|former| needs_all || former.path != *path);
+    names.retain(|former| needs_all || (former.directory, &former.path) != (directory, path));
     if names.len() == FORMER_NAMES_MAX {
         names.remove(1);
         names[1].directory = Parent::NOWHERE;
@@ -282,6 +275,28 @@ pub(super) fn add_former_name(
         until_ms,
         directory,
     });
+}
+
+/// Records that `inode` has lost `path` in `directory`, if it has other hard links.
+pub(crate) fn unlink(tx: &Tx<'_>, inode: &mut Inode, (directory, path): (Ino, &FsPath)) {
+    if tx.is_upgraded() && inode.has_name() {
+        let links = &mut inode.trail.get_or_insert_default().former_links;
+        links.retain(|former| (former.directory, &former.path) != (directory, path));
+        links.drain(..links.len().saturating_sub(FORMER_NAMES_MAX - 1));
+        links.push(FormerPlace {
+            path: path.clone(),
+            until: tx.moment().0,
+            until_ms: tx.command.client.and_then(|client| client.wall_ms).unwrap_or_default(),
+            directory,
+        });
+    }
+}
+
+/// Returns the row that lists the file `ino` in the trash under the name from which it was last renamed.
+pub(crate) fn renamed_key(ino: Ino, inode: &Inode) -> Option<RenamedKey> {
+    let former = inode.former_names().last().filter(|_| !inode.is_directory())?;
+    let (directory, name) = (former.directory, FsPath::root().join(former.path.name()?).ok()?);
+    Some(RenamedKey { directory, name, ino })
 }
 
 /// Lets a restore find `ino`, which leaves `directory` and has no versions that could stay behind.
@@ -355,7 +370,16 @@ pub(crate) fn path_before(
 
 /// Returns the known paths that `name` in `directory` has had, from the present one back.
 pub(crate) fn paths_of(rows: &dyn Rows, directory: Ino, name: &str) -> Result<Vec<FormerName>, RowsError> {
-    let (mut paths, mut next) = (Vec::new(), Some(u64::MAX));
+    paths_until(rows, (directory, name), u64::MAX)
+}
+
+/// As [`paths_of`], but begins with the path that the name had just before the revision `until`.
+pub(crate) fn paths_until(
+    rows: &dyn Rows,
+    (directory, name): (Ino, &str),
+    until: u64,
+) -> Result<Vec<FormerName>, RowsError> {
+    let (mut paths, mut next) = (Vec::new(), Some(until));
     while let Some(until) = next.filter(|_| paths.len() < PATHS_MAX)
         && let Some((above, renamed)) = path_before(
             rows,
@@ -393,15 +417,14 @@ fn may_be_in_trash(tx: &Tx<'_>, path: &FsPath) -> Result<bool, RowsError> {
     Ok(tx.get(&TrashedNameKey::of(path))?.is_some())
 }
 
-/// Records that `holder` leaves `path` in `directory`, for the entries of the trash that may be its earlier states. Returns whether
-/// there are any.
+/// Records that `holder` leaves `path` in `directory`, for the entries of the trash that may be its earlier states.
 fn succeed(
     tx: &mut Tx<'_>,
     (directory, path): (Ino, &FsPath),
     inode: &Inode,
     holder: &LastHolder,
-) -> Result<bool, RowsError> {
-    let (mut name, mut is_in_trash) = (path.name().unwrap_or_default(), false);
+) -> Result<(), RowsError> {
+    let mut name = path.name().unwrap_or_default();
     // A file that was renamed to a backup still stands for its first name, until another file takes that.
     if let Some(first) = name.strip_suffix('~')
         && inode.was_named(directory, first)
@@ -422,11 +445,10 @@ fn succeed(
                     .as_ref()
                     .is_some_and(|origin| origin.directory != directory);
                 attach_successor(tx, (&entry, is_namesake.into()), holder)?;
-                is_in_trash = true;
             }
         }
     }
-    Ok(is_in_trash)
+    Ok(())
 }
 
 /// Returns the last entry of the trash that has left a path while it was a `name`.

@@ -147,7 +147,9 @@ pub(crate) fn detach(tx: &mut Tx<'_>, path: &FsPath, ino: Ino) -> Result<(Inode,
         Some((above, name)) => DentryKey::new(find_directory(tx.rows(), &above)?, name),
         None => DentryKey::new(inode.parent.ino, &inode.parent.name),
     };
-    Ok(detach_entry(tx, &entry, ino, inode)?)
+    let (mut inode, weight) = detach_entry(tx, &entry, ino, inode)?;
+    trail::unlink(tx, &mut inode, (entry.parent, path));
+    Ok((inode, weight))
 }
 
 /// Does what [`detach`] does for `entry`, which may be in a directory in the trash.

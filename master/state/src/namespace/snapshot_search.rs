@@ -47,43 +47,10 @@ impl<'a> Trace<'a> {
         self.inodes[self.inodes.len() - 1]
     }
 
-    /// Returns what a snapshot has of this path, as far as the key may read it. `directory` is the path of the snapshot's directory.
-    ///
-    /// The first result is the inode that has the path now, under whatever name it had. The second one is what had its name, in the
-    /// nearest directory that the snapshot has.
-    pub(crate) fn in_snapshot(
-        &self,
-        rows: &dyn Rows,
-        directory: &FsPath,
-        (row, snapshot): (&SnapshotKey, &Snapshot),
-    ) -> Result<Vec<Sighting>, RowsError> {
-        let (at, mut found) = (snapshot.moment, Vec::<Sighting>::new());
-        'anchors: for (depth, anchor) in self.inodes.iter().enumerate().rev() {
-            let Some(mut way) = way_to(rows, row.root, *anchor, at)? else {
-                continue;
-            };
-            let mut ino = *anchor;
-            for name in &self.names[depth..] {
-                let entry = DentryKey::new(ino, name);
-                let Some(dentry) = history::get(rows, &entry, Some(at))? else {
-                    continue 'anchors;
-                };
-                way.push(entry);
-                ino = dentry.ino;
-            }
-            let below = String::from_iter(way.iter().flat_map(|entry| ["/", entry.name.as_str()]));
-            let stored = format!("{directory}/{SNAPSHOT_DIRECTORY}/{}{below}", row.name);
-            if let (Ok(path), Ok(stored)) = (FsPath::parse(&format!("{directory}{below}")), FsPath::parse(&stored))
-                && (paths::allows(rows, Need::READ, &stored) || past::reach(rows, &stored)? == Reach::Inside)
-            {
-                found.retain(|other| other.ino != ino);
-                found.push(Sighting { ino, at, way, path });
-            }
-            if depth < self.names.len() {
-                break;
-            }
-        }
-        Ok(found)
+    /// Returns the inodes on the path from the last one upwards, each with the names that follow it.
+    pub(crate) fn anchors(&self) -> impl Iterator<Item = (Ino, &[&'a str])> {
+        let inodes = self.inodes.iter().enumerate().rev();
+        inodes.map(|(depth, ino)| (*ino, &self.names[depth..]))
     }
 
     /// Returns the directories whose snapshots appear in this directory's `.snapshot`, from itself upwards.
@@ -108,8 +75,10 @@ impl<'a> Trace<'a> {
                 let (ino, at, way, path) = (root, snapshot.moment, Vec::new(), directory);
                 return Ok(Some(Sighting { ino, at, way, path }));
             }
-            for found in self.in_snapshot(rows, &directory, (&row, &snapshot))? {
-                if history::require(rows, &InodeKey(found.ino), Some(found.at))?.is_directory() {
+            for anchor in self.anchors() {
+                if let Some(found) = sight(rows, &directory, (&row, &snapshot), anchor)?
+                    && history::require(rows, &InodeKey(found.ino), Some(found.at))?.is_directory()
+                {
                     return Ok(Some(found));
                 }
             }
@@ -140,6 +109,34 @@ impl<'a> Trace<'a> {
         }
         Ok(found)
     }
+}
+
+/// Returns what `names` led to from the inode `ino` in a snapshot of `directory`, if the key may read it.
+pub(crate) fn sight(
+    rows: &dyn Rows,
+    directory: &FsPath,
+    (row, snapshot): (&SnapshotKey, &Snapshot),
+    (mut ino, names): (Ino, &[&str]),
+) -> Result<Option<Sighting>, RowsError> {
+    let at = snapshot.moment;
+    let Some(mut way) = way_to(rows, row.root, ino, at)? else {
+        return Ok(None);
+    };
+    for name in names {
+        let entry = DentryKey::new(ino, name);
+        let Some(dentry) = history::get(rows, &entry, Some(at))? else {
+            return Ok(None);
+        };
+        way.push(entry);
+        ino = dentry.ino;
+    }
+    let below = String::from_iter(way.iter().flat_map(|entry| ["/", entry.name.as_str()]));
+    let stored = format!("{directory}/{SNAPSHOT_DIRECTORY}/{}{below}", row.name);
+    let (Ok(path), Ok(stored)) = (FsPath::parse(&format!("{directory}{below}")), FsPath::parse(&stored)) else {
+        return Ok(None);
+    };
+    let is_shown = paths::allows(rows, Need::READ, &stored) || past::reach(rows, &stored)? == Reach::Inside;
+    Ok(is_shown.then_some(Sighting { ino, at, way, path }))
 }
 
 /// Returns the entries that led from `root` to `ino` at the revision `at`, if there were any. `root` must have a snapshot of it.

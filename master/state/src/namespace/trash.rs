@@ -127,7 +127,7 @@ fn newest_of(rows: &dyn Rows, path: &FsPath) -> Result<Option<Ino>, RowsError> {
 
 /// Returns the former contents of the file at `path` that are listed under its other hard links, the oldest first. A write does not
 /// say which name its program has used.
-pub(crate) fn under_other_names(rows: &dyn Rows, path: &FsPath) -> Result<Vec<(Ino, TrashRecord)>, RowsError> {
+fn under_other_names(rows: &dyn Rows, path: &FsPath) -> Result<Vec<(Ino, TrashRecord)>, RowsError> {
     let found = if_allowed(names::find(rows, path))?.filter(|_| paths::allows(rows, Need::READ, path));
     let Some(file) = found.map(|found| found.ino) else {
         return Ok(Vec::new());
@@ -339,6 +339,9 @@ pub(crate) fn forget(tx: &mut Tx<'_>, ino: Ino) -> Result<Option<(TrashRecord, W
     let inode = tx.require(&InodeKey(ino))?;
     let weight = Weight::of(tx.rows(), ino, &inode)?;
     trail::forget(tx, &kept)?;
+    if let Some(row) = trail::renamed_key(ino, &inode) {
+        tx.delete(&row);
+    }
     tx.delete(&path_key(&kept));
     tx.delete(&TrashKey(ino));
     remove_name(tx, &kept)?;

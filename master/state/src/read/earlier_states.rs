@@ -1,4 +1,6 @@
 //! Lists the earlier states of a path from snapshots, the trash and versions, one page at a time.
+//!
+//! A page searches one name, and returns the others to which it leads. `docs/design/restores.md` defines which states belong to a history.
 
 use std::collections::BTreeSet;
 
@@ -6,25 +8,25 @@ use gabion_protocol::access::Reach;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{
-    AttributeFilter, Author, Computed, EarlierState, FormerName, HistoryEvent, HistoryPage, HistoryPart, KeyQuery,
-    ListedVersion, Metadata, PathThen, SnapshotAfter, Store, TrashCause, split_version_position, version_position,
+    AttributeFilter, Author, Computed, EarlierState, HistoryEvent, HistoryPage, HistoryPart, KeyQuery, Lead, PathThen,
+    SnapshotAfter, Store, TrashCause, split_version_position, version_position,
 };
 use gabion_protocol::path::FsPath;
 use gabion_protocol::permissions::ACL_ATTRIBUTES;
 
-use super::key_listing::Budget;
+use super::key_listing::{self, Budget};
 use super::past::Sides;
-use super::{Place, ReadError, former_names, metadata, trash_listing, versions};
+use super::{Place, ReadError, former_names, metadata, trash_listing};
 use crate::access::paths::{self, Need};
 use crate::access::{granted_directories, inodes, past, s3_buckets};
 use crate::history::slot::Slot;
 use crate::history::{absences, lookup, trail, version_index};
-use crate::namespace::entries;
-use crate::namespace::snapshot_search::Trace;
+use crate::namespace::snapshot_search::{self, Sighting, Trace};
 use crate::namespace::symlinks::{self, FinalSymlink};
+use crate::namespace::{entries, trash_rows};
 use crate::store::key::{
-    self, AttributesKey, FormerPlace, HistoryKey, Inode, InodeKey, Key as _, SnapshotAuthorKey, SnapshotKey, TrashKey,
-    TrashPathKey, TrashRecord, Value as _,
+    self, AttributesKey, FormerPlace, HistoryKey, Inode, InodeKey, Key as _, LastStateKey, RenamedKey, Snapshot,
+    SnapshotAuthorKey, SnapshotKey, TrashKey, TrashPathKey, TrashRecord, Value as _,
 };
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::if_allowed;
@@ -35,17 +37,34 @@ const EXAMINED_MAX: usize = 250;
 const PAGE_BYTES: usize = 48 << 10;
 
 /// Returns the page of the history of `path` that begins at `part`, and the path without symlinks. Nothing need be at that path.
+/// With a `lead`, the page has the states under that name.
 ///
 /// # Errors
 /// A refusal if the key may not read `path`, or [`ReadError::Rows`].
-pub fn page(rows: &dyn Rows, path: &FsPath, part: &HistoryPart) -> Result<(FsPath, HistoryPage), ReadError> {
+pub fn page(
+    rows: &dyn Rows,
+    path: &FsPath,
+    lead: Option<&Lead>,
+    part: &HistoryPart,
+) -> Result<(FsPath, HistoryPage), ReadError> {
     let path = symlinks::walk(rows, path, FinalSymlink::Keep)?.path;
     if path.is_in_snapshot() || Slot::of(rows, &path)?.is_some_and(|slot| slot.is_in_archive()) {
         return Ok((path, HistoryPage::default()));
     }
+    let literal = Lead {
+        path: path.clone(),
+        until: u64::MAX,
+        directory: Ino::ROOT,
+        depth: 0,
+        is_own: true,
+    };
+    let lead = lead.unwrap_or(&literal);
     let mut search = Search {
         rows,
         path: &path,
+        lead,
+        is_literal: *lead == literal,
+        names: lead.path.names().collect(),
         trace: Trace::new(rows, path.names().collect())?,
         page: HistoryPage::default(),
         bytes: 0,
@@ -53,17 +72,14 @@ pub fn page(rows: &dyn Rows, path: &FsPath, part: &HistoryPart) -> Result<(FsPat
     let next = match part.clone() {
         HistoryPart::Snapshots(after) => Some(search.snapshots(after)?),
         HistoryPart::TrashedDirectories => Some(search.trashed_directories()?),
+        HistoryPart::Renamed(after) => Some(search.renamed(after)?),
         HistoryPart::Trash(after) => Some(search.trash(after)?),
         HistoryPart::Versions {
             is_below,
             directory,
             after,
             is_after_marker,
-        } => {
-            let next = search.versions(is_below, directory.as_ref(), after, is_after_marker)?;
-            search.follow_versioned_directory()?;
-            next
-        }
+        } => search.versions(is_below, directory.as_ref(), after, is_after_marker)?,
         HistoryPart::VersionedDirectories(after) => search.versioned_directories(after.as_ref())?,
         HistoryPart::PathAt(ino, at_ms) => search.path_at(ino, at_ms).map(|()| None)?,
         HistoryPart::GrantedInodes => {
@@ -111,9 +127,26 @@ fn bucket_inodes(rows: &dyn Rows, path: &FsPath) -> Result<BTreeSet<Ino>, RowsEr
 struct Search<'a> {
     rows: &'a dyn Rows,
     path: &'a FsPath,
+    lead: &'a Lead,
+    /// Whether the lead is the path itself.
+    is_literal: bool,
+    /// The names in the lead's path.
+    names: Vec<&'a str>,
     trace: Trace<'a>,
     page: HistoryPage,
     bytes: usize,
+}
+
+/// The fields of an [`EarlierState`] that depend on its store.
+struct Found {
+    store: Store,
+    path: FsPath,
+    below: Vec<String>,
+    has_ended: bool,
+    event: HistoryEvent,
+    time_ms: i64,
+    revision: u64,
+    by: Option<Author>,
 }
 
 fn first_versions(is_below: bool, directory: Option<FsPath>) -> HistoryPart {
@@ -130,89 +163,72 @@ impl Search<'_> {
         self.bytes >= PAGE_BYTES
     }
 
-    fn add(&mut self, state: EarlierState) {
+    /// Adds the leads from an inode that has or had the first `depth` names of the searched path. `until` is as in [`former_names::of`].
+    fn follow(&mut self, inode: (Ino, &Inode), depth: usize, until: Option<u64>) -> Result<(), RowsError> {
+        for mut lead in former_names::of(self.rows, inode, until, &self.names[depth..])? {
+            lead.is_own &= self.lead.is_own;
+            let is_searched = lead.path == self.lead.path
+                && lead.until <= self.lead.until
+                && [Ino::ROOT, lead.directory].contains(&self.lead.directory);
+            // The limit leaves room for the names of the state that fills the page.
+            if !is_searched
+                && self.bytes < 2 * PAGE_BYTES
+                && !self.page.former_names.contains(&lead)
+                && paths::allows(self.rows, Need::READ, &lead.path)
+            {
+                self.bytes += encode(&lead).len();
+                self.page.former_names.push(lead);
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the state in `place`, which is one of the inode `file`.
+    fn add(&mut self, (place, file): (&Place, Ino), sides: Sides, found: Found) -> Result<(), RowsError> {
+        let filter = AttributeFilter::computed(&[Computed::Posix], ACL_ATTRIBUTES);
+        let mut metadata = metadata::of_place(self.rows, found.path.name().unwrap_or("/"), place, &filter)?;
+        metadata.past = Some(sides.finish());
+        let state = EarlierState {
+            store: found.store,
+            path: found.path,
+            below: found.below,
+            file,
+            is_present_file: self.trace.inodes.get(self.trace.names.len()) == Some(&file),
+            has_ended: found.has_ended,
+            event: found.event,
+            time_ms: found.time_ms,
+            revision: found.revision,
+            by: found.by,
+            metadata,
+        };
         self.bytes += encode(&state).len();
         self.page.states.push(state);
-    }
-
-    fn add_kept_name(&mut self, revision: u64, former: FormerName) {
-        let known = &mut self.page.kept_names;
-        if let Some(index) = known.iter().position(|(_, other)| *other == former) {
-            known[index].0 = known[index].0.min(revision);
-        } else if self.bytes < 2 * PAGE_BYTES && paths::allows(self.rows, Need::READ, &former.path) {
-            // The limit leaves room for the names of the state that fills the page.
-            self.bytes += encode(&former).len();
-            known.push((revision, former));
-        }
-    }
-
-    /// Continues the history under the paths that `file` had before it became a backup of the path, if it is one.
-    fn follow_backup(&mut self, file: Ino) -> Result<(), RowsError> {
-        if let Some((left, names)) = former_names::of_backup(self.rows, file, self.path)? {
-            for former in names {
-                self.add_kept_name(left, former);
-            }
-        }
         Ok(())
     }
 
-    /// Notes where `file` has gone from the path. The inode `state` has its earlier content.
-    fn note_move(&mut self, state: Ino, file: Ino) -> Result<(), RowsError> {
-        if let Some(path) = former_names::destination(self.rows, file, self.path)?
-            && paths::allows(self.rows, Need::READ, &path)
-        {
-            self.bytes += path.as_str().len();
-            self.page.moved_away.push((state, path));
-        }
-        Ok(())
-    }
-
-    fn describe(&self, place: &Place, path: &FsPath, sides: Sides) -> Result<Metadata, RowsError> {
-        let filter = AttributeFilter::computed(&[Computed::Posix], ACL_ATTRIBUTES);
-        Ok(Metadata {
-            past: Some(sides.finish()),
-            ..metadata::of_place(self.rows, path.name().unwrap_or("/"), place, &filter)?
-        })
-    }
-
-    /// Describes a `place` in the trash or among the old versions, which had `path` until `revision`.
-    fn describe_kept(&mut self, place: &Place, path: &FsPath, revision: u64) -> Result<Option<Metadata>, RowsError> {
+    /// Adds a `place` in the trash or among the old versions. If its file has ended there, this follows the names that it had `until` then.
+    fn add_kept(&mut self, (place, file): (&Place, Ino), found: Found, until: Option<u64>) -> Result<(), RowsError> {
         let Some(mut sides) = Sides::of_kept(self.rows, place)? else {
-            return Ok(None);
+            return Ok(());
         };
-        if path == self.path {
-            for former in former_names::of_inode(self.rows, &place.inode)? {
-                self.add_kept_name(revision, former);
-            }
-            if let Some(file) = place.inode.last_place().and_then(|last| last.original) {
-                self.note_move(place.ino, file)?;
-                self.follow_backup(file)?;
-            }
-        } else {
+        if found.path != *self.path {
             let above = self.trace.names.len().min(self.trace.inodes.len());
             sides.require_listing(&self.trace.inodes[..above]);
         }
-        self.describe(place, path, sides).map(Some)
-    }
-
-    /// Versions move with their versioned directory, so this adds the former paths once more, below the present path of that.
-    fn follow_versioned_directory(&mut self) -> Result<(), RowsError> {
-        let Some(slot) = Slot::of(self.rows, self.path)? else {
-            return Ok(());
-        };
-        let live = former_names::of_live(self.rows, self.path, &self.trace.inodes)?;
-        let live = live.into_iter().map(|former| (u64::MAX, former));
-        for (left, former) in live.chain(self.page.kept_names.clone()) {
-            if let Some(moved) = former_names::moved_with(self.rows, slot.root, &former)? {
-                self.add_kept_name(left, moved);
-            }
+        if found.has_ended {
+            self.follow((place.ino, &place.inode), self.names.len(), until)?;
         }
-        Ok(())
+        self.add((place, file), sides, found)
     }
 
-    /// Returns the inodes on the path, and all directories that are or were above them in any snapshot.
-    fn ever_above(&self) -> Result<BTreeSet<Ino>, RowsError> {
-        let (mut found, mut unvisited) = (BTreeSet::new(), self.trace.inodes.clone());
+    /// Returns whether `inode` is the last state of its file, and not a copy. A directory counts only under the history's own path.
+    fn is_end(&self, inode: &Inode) -> bool {
+        inode.last_place().is_none_or(|last| last.original.is_none()) && (self.lead.is_own || !inode.is_directory())
+    }
+
+    /// Returns the `unvisited` inodes, and all directories that are or were above them in any snapshot.
+    fn ever_above(&self, mut unvisited: Vec<Ino>) -> Result<BTreeSet<Ino>, RowsError> {
+        let mut found = BTreeSet::new();
         while let Some(ino) = unvisited.pop() {
             if !found.insert(ino) {
                 continue;
@@ -228,47 +244,37 @@ impl Search<'_> {
     }
 
     fn snapshots(&mut self, after: Option<SnapshotAfter>) -> Result<HistoryPart, RowsError> {
-        if after.is_none() {
-            self.page.former_names = former_names::of_live(self.rows, self.path, &self.trace.inodes)?;
-        }
         let (rows, mut examined) = (self.rows, 0);
+        let mut anchors = vec![(
+            self.lead.directory,
+            Vec::from_iter(self.names.iter().copied().skip(self.lead.depth)),
+        )];
+        if self.is_literal {
+            anchors = Vec::from_iter(self.trace.anchors().map(|(ino, names)| (ino, names.to_vec())));
+            for (ino, below) in anchors.iter().filter(|_| after.is_none()) {
+                let inode = key::require(rows, &InodeKey(*ino))?;
+                let until = inode.has_several_names().then_some(u64::MAX);
+                self.follow((*ino, &inode), self.names.len() - below.len(), until)?;
+            }
+        }
         let after = after.map(|SnapshotAfter { root, name }| SnapshotKey { root, name });
-        for root in self
-            .ever_above()?
-            .split_off(&after.as_ref().map_or(Ino(0), |after| after.root))
-        {
+        let mut roots = self.ever_above(Vec::from_iter(anchors.iter().map(|(ino, _)| *ino)))?;
+        for root in roots.split_off(&after.as_ref().map_or(Ino(0), |after| after.root)) {
             let Some(directory) = lookup::parsed_path_of(rows, root)? else {
                 continue;
             };
             let after = after.as_ref().filter(|after| after.root == root);
             for (row, snapshot) in key::scan_after(rows, &SnapshotKey::prefix(root), after, EXAMINED_MAX)? {
-                for found in self.trace.in_snapshot(rows, &directory, (&row, &snapshot))? {
-                    let mut place = Place::read(rows, found.ino, Some(found.at))?;
-                    if let Some(entry) = found.way.last() {
-                        place = place.named(entry.parent, &entry.name);
+                let mut seen = BTreeSet::new();
+                // Of several hard links, the one with the searched path comes first.
+                for (ino, names) in anchors.iter().rev() {
+                    if snapshot.moment.0 <= self.lead.until
+                        && let Some(found) =
+                            snapshot_search::sight(rows, &directory, (&row, &snapshot), (*ino, names.as_slice()))?
+                        && seen.insert(found.ino)
+                    {
+                        self.add_sighting(found, &directory, (&row, &snapshot))?;
                     }
-                    let mut sides = Sides::in_snapshot(rows, &place, &found.way)?;
-                    sides.pass_through(rows, root)?;
-                    self.note_move(found.ino, found.ino)?;
-                    let (directory, name) = (directory.clone(), row.name.clone());
-                    self.add(EarlierState {
-                        by: key::get(
-                            rows,
-                            &SnapshotAuthorKey {
-                                root,
-                                name: name.clone(),
-                            },
-                        )?,
-                        store: Store::Snapshot { directory, name },
-                        metadata: self.describe(&place, &found.path, sides)?,
-                        path: found.path,
-                        event: match snapshot.deadlines.expiry {
-                            Some(_) => HistoryEvent::Scheduled,
-                            None => HistoryEvent::Snapshot,
-                        },
-                        time_ms: snapshot.created_ms,
-                        revision: snapshot.moment.0,
-                    });
                 }
                 examined += 1;
                 if examined == EXAMINED_MAX || self.is_full() {
@@ -279,30 +285,84 @@ impl Search<'_> {
         Ok(HistoryPart::TrashedDirectories)
     }
 
-    fn add_trashed(&mut self, store: Store, ino: Ino, path: FsPath, removal: TrashRecord) -> Result<(), RowsError> {
-        if paths::hides(self.rows, &removal)? || crate::namespace::trash_rows::is_directory_record(self.rows, ino)? {
-            return Ok(());
+    fn add_sighting(
+        &mut self,
+        found: Sighting,
+        directory: &FsPath,
+        (row, snapshot): (&SnapshotKey, &Snapshot),
+    ) -> Result<(), RowsError> {
+        let (rows, root, name) = (self.rows, row.root, row.name.clone());
+        let (mut place, mut has_ended) = (Place::read(rows, found.ino, Some(found.at))?, false);
+        if let Some(entry) = found.way.last() {
+            place = place.named(entry.parent, &entry.name);
+            // A snapshot outlasts the entry of the trash that would say so.
+            let last = trail::remembered(rows, &LastStateKey(found.ino))?.and_then(|last| last.place);
+            has_ended = !place.inode.is_directory() && last == Some((entry.parent, entry.name.clone()));
         }
-        let revision = removal.revision();
-        let Some(metadata) = self.describe_kept(&Place::read(self.rows, ino, None)?, &path, revision)? else {
-            return Ok(());
+        if has_ended {
+            self.follow((found.ino, &place.inode), self.names.len(), None)?;
+        }
+        let mut sides = Sides::in_snapshot(rows, &place, &found.way)?;
+        sides.pass_through(rows, root)?;
+        let state = Found {
+            store: Store::Snapshot {
+                directory: directory.clone(),
+                name: name.clone(),
+            },
+            path: found.path,
+            below: Vec::new(),
+            has_ended,
+            event: match snapshot.deadlines.expiry {
+                Some(_) => HistoryEvent::Scheduled,
+                None => HistoryEvent::Snapshot,
+            },
+            time_ms: snapshot.created_ms,
+            revision: snapshot.moment.0,
+            by: key::get(rows, &SnapshotAuthorKey { root, name })?,
         };
-        let origin = removal.origin.as_ref();
-        self.add(EarlierState {
+        self.add((&place, found.ino), sides, state)
+    }
+
+    /// Returns the entry `ino` of the trash, if it is an earlier state that the key may see.
+    fn removal(&self, ino: Ino) -> Result<Option<TrashRecord>, RowsError> {
+        let Some(removal) = key::get(self.rows, &TrashKey(ino))? else {
+            return Ok(None);
+        };
+        let is_state = removal.deadline > lookup::now(self.rows)? && !trash_rows::is_directory_record(self.rows, ino)?;
+        Ok((is_state && !paths::hides(self.rows, &removal)?).then_some(removal))
+    }
+
+    /// Returns whether the lead covers a `place` that has left its path at `revision`.
+    fn covers(&self, place: &Place, revision: u64) -> Result<bool, RowsError> {
+        let directory = match place.inode.is_directory() {
+            true => Some(place.ino),
+            false => place.inode.place().map(|(directory, _)| directory),
+        };
+        former_names::covers(self.rows, self.lead, directory, revision)
+    }
+
+    /// Adds a `place` that went to the trash from `path` with this `removal`. `until` is as in [`Self::add_kept`].
+    fn add_trashed(
+        &mut self,
+        (store, place): (Store, &Place),
+        (path, removal): (FsPath, &TrashRecord),
+        until: Option<u64>,
+    ) -> Result<(), RowsError> {
+        let (origin, is_entry) = (removal.origin.as_ref(), matches!(store, Store::Trash(_)));
+        let original = origin.and_then(|origin| origin.original).filter(|_| is_entry);
+        let below = path.names().skip(self.names.len()).map(str::to_owned);
+        let below = Vec::from_iter(below.filter(|_| self.lead.path.holds(&path)));
+        let found = Found {
             store,
             path,
+            has_ended: below.is_empty() && self.is_end(&place.inode),
+            below,
             event: match origin.map(|origin| origin.cause) {
                 Some(TrashCause::Removed) | None => HistoryEvent::Removed,
-                Some(
-                    TrashCause::Replaced
-                    | TrashCause::Truncated
-                    | TrashCause::Overwritten
-                    | TrashCause::Changed
-                    | TrashCause::Renamed,
-                ) => HistoryEvent::Replaced,
+                Some(_) => HistoryEvent::Replaced,
             },
             time_ms: removal.removed_ms,
-            revision,
+            revision: removal.revision(),
             by: origin.and_then(|origin| {
                 let user = origin.user.clone().or_else(|| Some(format!("uid {}", origin.uid?)));
                 origin.key.as_ref().map(|key| Author {
@@ -310,97 +370,107 @@ impl Search<'_> {
                     user,
                 })
             }),
-            metadata,
-        });
-        Ok(())
+        };
+        self.add_kept((place, original.map_or(place.ino, |file| file.ino)), found, until)
     }
 
     fn trashed_directories(&mut self) -> Result<HistoryPart, RowsError> {
-        let (rows, now) = (self.rows, lookup::now(self.rows)?);
-        let has_history = past::reach_of_present(rows, self.path) == Reach::Inside;
-        for depth in 1..self.trace.names.len() {
-            let above = entries::prefix(self.path, depth);
+        let (rows, path) = (self.rows, &self.lead.path);
+        let has_history = past::reach_of_present(rows, path) == Reach::Inside;
+        for depth in 1..self.names.len() {
+            let above = entries::prefix(path, depth);
             if !has_history && !paths::allows(rows, Need::READ, &above) {
                 continue;
             }
             for (_, top) in key::scan_prefix::<TrashPathKey>(rows, &TrashPathKey::prefix(above), EXAMINED_MAX)? {
-                let removal = key::require(rows, &TrashKey(top.ino))?;
-                if removal.deadline > now
-                    && key::require(rows, &InodeKey(top.ino))?.is_directory()
-                    && !paths::hides(rows, &removal)?
-                    && !crate::namespace::trash_rows::is_directory_record(rows, top.ino)?
-                {
-                    let revision = removal.revision();
-                    for former in former_names::below_removed(rows, top.ino, &self.trace.names[depth..], revision)? {
-                        self.add_kept_name(revision, former);
+                let Some(removal) = self.removal(top.ino)? else {
+                    continue;
+                };
+                let (mut next, revision) = (Some(top.ino), removal.revision());
+                for depth in depth..=self.names.len() {
+                    let Some(ino) = next.filter(|_| !self.is_full()) else {
+                        break;
+                    };
+                    let place = Place::read(rows, ino, None)?;
+                    let is_covered = self.covers(&place, revision)?;
+                    if let Some(name) = self.names.get(depth) {
+                        next = key::get(rows, &key::DentryKey::new(ino, name))?.map(|entry| entry.ino);
+                        if is_covered && place.inode.is_directory() {
+                            self.follow((ino, &place.inode), depth, Some(revision))?;
+                        }
+                    } else if is_covered {
+                        let store = Store::TrashedDirectory(top.ino);
+                        self.add_trashed((store, &place), (path.clone(), &removal), Some(revision))?;
                     }
                 }
-                if removal.deadline > now
-                    && !self.is_full()
-                    && let Some(ino) = lookup::descend(rows, top.ino, self.path.names().skip(depth), None)?
-                {
-                    self.add_trashed(Store::TrashedDirectory(top.ino), ino, self.path.clone(), removal)?;
-                }
             }
         }
-        for (ino, removal) in crate::namespace::trash::under_other_names(rows, self.path)?
-            .into_iter()
-            .rev()
-        {
-            if !self.is_full() {
-                self.add_trashed(Store::Trash(ino), ino, self.path.clone(), removal)?;
-            }
-        }
-        self.backups()?;
-        Ok(HistoryPart::Trash(None))
+        Ok(HistoryPart::Renamed(Ino(0)))
     }
 
-    /// Adds the files that an editor has moved from the path to a longer name, such as `f~`, and removed from there.
-    fn backups(&mut self) -> Result<(), RowsError> {
-        let (rows, now) = (self.rows, lookup::now(self.rows)?);
-        let prefix = [TrashPathKey::ALL, self.path.as_str().as_bytes()].concat();
-        // The entries of the path itself, and those below it, lie between these ranges.
-        let bound = |next: u8| [&prefix[..], &[next]].concat();
-        for (from, to) in [(bound(1), bound(b'/')), (bound(b'/' + 1), bound(u8::MAX))] {
-            for (row, removed) in key::scan::<TrashPathKey>(rows, &from, &to, EXAMINED_MAX)? {
-                let inode = key::require(rows, &InodeKey(removed.ino))?;
-                if inode
+    fn renamed(&mut self, after: Ino) -> Result<HistoryPart, RowsError> {
+        let (rows, depth) = (self.rows, self.names.len().saturating_sub(1));
+        let directory = match self.is_literal {
+            true => self.trace.inodes.get(depth).copied(),
+            false => (self.lead.depth == depth).then_some(self.lead.directory),
+        };
+        let name = self.lead.path.name().and_then(|name| FsPath::root().join(name).ok());
+        let (Some(directory), Some(name)) = (directory, name) else {
+            return Ok(HistoryPart::Trash(None));
+        };
+        let row = |ino| RenamedKey {
+            directory,
+            name: name.clone(),
+            ino,
+        };
+        let (from, to) = (key::after(&row(after)), row(Ino(u64::MAX)).encode());
+        for (index, (RenamedKey { ino, .. }, _)) in key::scan::<RenamedKey>(rows, &from, &to, EXAMINED_MAX)?
+            .into_iter()
+            .enumerate()
+        {
+            if let Some(removal) = self
+                .removal(ino)?
+                .filter(|kept| paths::allows(rows, Need::READ, &kept.path))
+            {
+                let place = Place::read(rows, ino, None)?;
+                if place
+                    .inode
                     .former_names()
                     .last()
-                    .is_some_and(|former| former.path == *self.path)
-                    && !inode.is_directory()
-                    && !self.is_full()
-                    && paths::allows(rows, Need::READ, &row.path)
-                    && let Some(removal) = key::get(rows, &TrashKey(removed.ino))?.filter(|kept| kept.deadline > now)
+                    .is_some_and(|former| former.until <= self.lead.until)
                 {
-                    if !paths::hides(rows, &removal)? {
-                        self.follow_backup(removed.ino)?;
-                    }
-                    self.add_trashed(Store::Trash(removed.ino), removed.ino, row.path, removal)?;
+                    self.add_trashed((Store::Trash(ino), &place), (removal.path.clone(), &removal), None)?;
                 }
             }
+            if index + 1 == EXAMINED_MAX || self.is_full() {
+                return Ok(HistoryPart::Renamed(ino));
+            }
         }
-        // Some editors leave the backup in place.
-        if let Ok(backup) = FsPath::parse(&format!("{}~", self.path))
-            && paths::allows(rows, Need::READ, &backup)
-            && let Some(ino) = lookup::descend(rows, Ino::ROOT, backup.names(), None)?
-        {
-            self.follow_backup(ino)?;
-        }
-        Ok(())
+        Ok(HistoryPart::Trash(None))
     }
 
     fn trash(&mut self, mut after: Option<(FsPath, u64)>) -> Result<HistoryPart, RowsError> {
         let now = lookup::now(self.rows)?;
-        let (removals, more) = trash_listing::below(self.rows, self.path, after.take(), now, EXAMINED_MAX)?;
+        let (removals, more) = trash_listing::below(self.rows, &self.lead.path, after.take(), now, EXAMINED_MAX)?;
         for (ino, removal) in removals {
             if self.is_full() {
                 return Ok(HistoryPart::Trash(after));
             }
+            if !self.lead.is_own && removal.path != self.lead.path {
+                return Ok(first_versions(false, None));
+            }
             after = Some((removal.path.clone(), removal.removed.0));
+            let (place, revision) = (Place::read(self.rows, ino, None)?, removal.revision());
             // A version that was displaced from its archive has no path to return to.
-            if split_version_position(removal.path.as_str()).is_none() {
-                self.add_trashed(Store::Trash(ino), ino, removal.path.clone(), removal)?;
+            if split_version_position(removal.path.as_str()).is_none()
+                && !trash_rows::is_directory_record(self.rows, ino)?
+                && self.covers(&place, revision)?
+            {
+                self.add_trashed(
+                    (Store::Trash(ino), &place),
+                    (removal.path.clone(), &removal),
+                    Some(revision),
+                )?;
             }
         }
         Ok(if more {
@@ -417,13 +487,12 @@ impl Search<'_> {
         mut after: Option<String>,
         mut is_after_marker: bool,
     ) -> Result<Option<HistoryPart>, RowsError> {
-        // The listing would follow a symlink, and return the versions of another directory.
-        if is_below && key::require(self.rows, &InodeKey(self.trace.last()))?.is_symlink() {
-            return Ok(None);
-        }
-        let mut following = (!is_below).then(|| first_versions(true, None));
-        let (directory, name) = match self.path.parent_and_name() {
-            _ if is_below && Slot::of_directory(self.rows, self.path)?.is_some() => (self.path.clone(), ""),
+        let (rows, top) = (self.rows, former_names::of_versions(self.rows, self.lead)?);
+        let mut following = (!is_below && self.lead.is_own).then(|| first_versions(true, None));
+        let (directory, name) = match top.parent_and_name() {
+            _ if is_below && Slot::of_directory(rows, &top)?.is_some() => (top.clone(), ""),
+            // The versioned directories below a former path have moved with it.
+            _ if is_below && !self.is_literal => return Ok(None),
             _ if is_below => {
                 let mut roots = self.versioned_below()?.into_iter().filter(|root| Some(root) >= from);
                 let Some(root) = roots.next() else { return Ok(None) };
@@ -435,34 +504,55 @@ impl Search<'_> {
             Some(split) => split,
             None => return Ok(following),
         };
-        if Slot::of_directory(self.rows, &directory)?.is_none() {
+        let Some(slot) = Slot::of_directory(rows, &directory)?.filter(|slot| !slot.is_in_archive()) else {
             return Ok(following);
-        }
+        };
+        let is_allowed = if_allowed(past::require_old_versions(rows, &slot))?.is_some();
+        let Some(archive) = slot.archive_directory(rows)?.filter(|_| is_allowed) else {
+            return Ok(following);
+        };
         let query = KeyQuery {
             prefix: name.to_owned(),
             after: after.clone(),
             is_recursive: is_below,
             limit: EXAMINED_MAX as u32,
-            attributes: AttributeFilter::None.and_symlinks(),
+            attributes: AttributeFilter::None.and_symlinks().and_versions(),
             ..KeyQuery::default()
         };
         let budget = Budget {
             names: 4 * EXAMINED_MAX,
-            bytes: 4 * PAGE_BYTES,
+            bytes: 2 * PAGE_BYTES,
         };
-        // The key may lack the right to the history.
-        let Some(page) = if_allowed(versions::list(self.rows, &directory, &query, budget))? else {
-            return Ok(following);
-        };
-        let end = version_position(name, 0);
+        let (page, end) = (
+            key_listing::list_archive(rows, archive, &query, budget)?,
+            version_position(name, 0),
+        );
         let mut next = page.next.filter(|next| is_below || *next < end);
-        for version in page.versions.iter().filter(|version| is_below || version.key == name) {
+        for listed in page.keys {
+            let key = split_version_position(&listed.key).map(|(key, _)| key);
+            let (Some(key), Some(found)) = (key.filter(|key| is_below || *key == name), &listed.metadata) else {
+                continue;
+            };
             if self.is_full() {
                 next = after;
                 break;
             }
-            after = Some(version.position());
-            self.add_version(&directory, version, &mut is_after_marker)?;
+            let previous = after.replace(listed.key.clone()).unwrap_or_default();
+            let has_marker =
+                is_after_marker && split_version_position(&previous).is_some_and(|(other, _)| other == key);
+            is_after_marker = found.version_info().is_some_and(|info| info.is_marker);
+            if let (Some(info), Ok(path)) = (found.version_info(), FsPath::parse(&format!("{directory}/{key}")))
+                && !is_after_marker
+            {
+                let below = Vec::from_iter(path.names().skip(top.names().count()).map(str::to_owned));
+                let place = Place::read(rows, found.entry.ino, None)?;
+                self.add_version(
+                    (Store::Version(info.id()), &place),
+                    (path, below),
+                    has_marker,
+                    found.changed_ms,
+                )?;
+            }
         }
         let continued = next.map(|next| HistoryPart::Versions {
             is_below,
@@ -471,6 +561,44 @@ impl Search<'_> {
             is_after_marker,
         });
         Ok(continued.or(following))
+    }
+
+    /// Adds an old version. `has_marker` says whether a delete marker has followed it.
+    fn add_version(
+        &mut self,
+        (store, place): (Store, &Place),
+        (path, below): (FsPath, Vec<String>),
+        has_marker: bool,
+        changed_ms: i64,
+    ) -> Result<(), RowsError> {
+        let (revision, last) = (place.inode.parent.since.0, place.inode.last_place());
+        if !self.covers(place, revision)? {
+            return Ok(());
+        }
+        let copied = place.inode.trail.as_ref().and_then(|trail| trail.copied);
+        let (time_ms, by) = last
+            .and_then(|last| last.archived.clone())
+            .unwrap_or((changed_ms, None));
+        let is_end = self.is_end(&place.inode);
+        let found = Found {
+            store,
+            path,
+            has_ended: is_end && below.is_empty(),
+            below,
+            event: match (has_marker, copied) {
+                (false, _) => HistoryEvent::Replaced,
+                (true, Some((_, 1))) if !is_end => HistoryEvent::Renamed,
+                (true, _) => HistoryEvent::Removed,
+            },
+            time_ms,
+            revision,
+            by,
+        };
+        self.add_kept(
+            (place, copied.map_or(place.ino, |(file, _)| file)),
+            found,
+            Some(revision),
+        )
     }
 
     /// Returns the versioned directories at or below the path that have old versions, and that the key may read.
@@ -521,57 +649,6 @@ impl Search<'_> {
             let departed = inode.trail.iter().flat_map(|trail| &trail.departed);
             self.page.departed = Vec::from_iter(departed.filter(|(_, ms)| *ms > at_ms).map(|(ino, _)| *ino));
         }
-        Ok(())
-    }
-
-    /// Adds an old version from a listing of `directory`. `is_after_marker` says whether the listing has just passed a delete marker.
-    fn add_version(
-        &mut self,
-        directory: &FsPath,
-        version: &ListedVersion,
-        is_after_marker: &mut bool,
-    ) -> Result<(), RowsError> {
-        let has_marker = std::mem::take(is_after_marker) && !version.is_latest;
-        let found = version
-            .metadata
-            .as_ref()
-            .and_then(|found| Some((found, found.version_info()?)));
-        let (Some((found, info)), Ok(path)) = (found, FsPath::parse(&format!("{directory}/{}", version.key))) else {
-            return Ok(());
-        };
-        *is_after_marker = info.is_marker;
-        if info.is_marker || !info.is_old {
-            return Ok(());
-        }
-        let place = Place::read(self.rows, found.entry.ino, None)?;
-        let revision = place.inode.parent.since.0;
-        let Some(metadata) = self.describe_kept(&place, &path, revision)? else {
-            return Ok(());
-        };
-        let last = place.inode.last_place();
-        let original = last
-            .and_then(|last| last.original)
-            .map(|ino| key::get(self.rows, &InodeKey(ino)));
-        let has_moved = original
-            .transpose()?
-            .flatten()
-            .is_some_and(|inode| !inode.posix.was_linked);
-        let (time_ms, by) = last
-            .and_then(|last| last.archived.clone())
-            .unwrap_or((found.changed_ms, None));
-        self.add(EarlierState {
-            store: Store::Version(info.id()),
-            path,
-            event: match (has_marker, has_moved) {
-                (false, _) => HistoryEvent::Replaced,
-                (true, true) => HistoryEvent::Renamed,
-                (true, false) => HistoryEvent::Removed,
-            },
-            time_ms,
-            revision,
-            by,
-            metadata,
-        });
         Ok(())
     }
 }

@@ -15,6 +15,7 @@ use gabion_protocol::path::FsPath;
 use super::key_listing::{self, Budget};
 use super::{ReadError, metadata, page_limit};
 use crate::access::past;
+use crate::access::paths::{self, Need};
 use crate::history::lookup;
 use crate::history::slot::{self, Found, Slot};
 use crate::namespace::symlinks::{self, FinalSymlink};
@@ -32,7 +33,14 @@ pub fn find(
     id: Option<VersionId>,
     filter: &AttributeFilter,
 ) -> Result<(FsPath, Metadata), ReadError> {
-    let mut path = symlinks::walk(rows, path, FinalSymlink::Keep)?.path;
+    // An old version keeps its path when a symlink takes the place of its directory.
+    let is_literal = id.is_some()
+        && paths::allows(rows, Need::READ, path)
+        && slot::find(rows, path, id)?.is_some_and(|found| found.version.is_old);
+    let mut path = match is_literal {
+        true => path.clone(),
+        false => symlinks::walk(rows, path, FinalSymlink::Keep)?.path,
+    };
     let found = slot::find(rows, &path, id)?.filter(|found| is_shown(found, filter));
     let found = found.ok_or(VersionRefusal::NoSuchVersion)?;
     if let Some(slot) = Slot::of(rows, &path)?.filter(|_| found.version.is_old) {

@@ -63,7 +63,9 @@ pub use files::edit::{
     SourceRange,
 };
 pub use files::handle::FileHandle;
-pub use files::history::{Author, EarlierState, FormerName, HistoryEvent, HistoryPage, HistoryPart, PathThen, Store};
+pub use files::history::{
+    Author, EarlierState, FormerName, HistoryEvent, HistoryPage, HistoryPart, Lead, PathThen, Store,
+};
 pub use files::key_listing::{KeyPage, KeyQuery, ListedKey, ListedVersion, VersionPage};
 pub use files::metadata::{
     Age, AttributeFilter, Computed, DirectorySettings, DirectoryUse, Metadata, MetadataPage, MetadataQuery,

@@ -212,6 +212,8 @@ pub enum Query {
         path: FsPath,
         /// Where the page begins.
         part: super::HistoryPart,
+        /// The name that is searched instead of the path. An earlier page has returned it.
+        lead: Option<Box<super::Lead>>,
     },
     /// Lists the access keys of an S3 gateway, with their secrets. Answer: `Response::S3Keys`.
     S3Keys {

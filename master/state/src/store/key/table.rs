@@ -687,6 +687,16 @@ table! {
     /// removal or a rename needs only this lookup instead of a scan of [`Kind::TrashPath`].
     TrashedName = 125: TrashedNameKey(String) => TrashedName,
 
+    /// The removed files in the trash, by the name from which they were last renamed. Editors remove a file in that way when they save.
+    Renamed = 126: RenamedKey {
+        /// The directory.
+        directory: Ino,
+        /// The name in it, after a slash.
+        name: FsPath,
+        /// The entry of the trash.
+        ino: Ino,
+    } => KeyOnly,
+
     /// Public links, by their ids.
     PublicLink = 150: PublicLinkKey(u64) => StoredLink,
 

@@ -22,6 +22,8 @@ pub struct Trail {
     pub departed: Vec<(Ino, i64)>,
     /// For an old version that is a copy, the file that has lived on, and how many names that had.
     pub copied: Option<(Ino, u16)>,
+    /// The last few hard links that it has lost while it had others, the oldest first.
+    pub former_links: Vec<FormerPlace>,
 }
 
 /// A time that an inode has spent in the trash. Both ends are on the leader's clock, in milliseconds since 1970.

@@ -27,8 +27,8 @@ fn the_trail_of_an_inode_keeps_its_bytes() {
     let former_names = vec![FormerPlace { path: path("/a"), until: 7, until_ms: 4, directory: Ino(5) }];
     let absences = vec![Absence { removed_ms: 1, returned_ms: 3, is_merged: true }];
     let (departed, copied) = (vec![(Ino(8), 5)], Some((Ino(9), 2)));
-    let inode = Inode { trail: Some(Box::new(Trail { former_names, last_place: Some(last), created_ms: Some(2), absences, departed, copied })), ..inode(Body::Directory) };
-    assert!(hex(&inode.encode()).contains("0101022f61070805010301660109010103c0030175016701010901d8040103017201016101070001040102060101080a010902"));
+    let inode = Inode { trail: Some(Box::new(Trail { former_links: former_names.clone(), former_names, last_place: Some(last), created_ms: Some(2), absences, departed, copied })), ..inode(Body::Directory) };
+    assert!(hex(&inode.encode()).contains("0101022f61070805010301660109010103c0030175016701010901d8040103017201016101070001040102060101080a01090201022f61070805"));
     assert_eq!(Inode::decode(&inode.encode()), Ok(inode));
     let state = LastState { guard, place: Some((Ino(3), "f".into())) };
     assert_eq!(hex(&LastStateKey(Ino(2)).encode()), "780000000000000002");
@@ -36,6 +36,7 @@ fn the_trail_of_an_inode_keeps_its_bytes() {
     assert_eq!(hex(&SnapshotAuthorKey { root: Ino(2), name: "s".into() }.encode()), "79000000000000000273");
     assert_eq!(hex(&LastHolderKey { parent: Ino(2), name: "f".into() }.encode()), "7a000000000000000266");
     assert_eq!(hex(&SuccessorKey { path: path("/f"), removed: Revision(2), namesake: 1 }.encode()), "7b012f66000000000000000002");
+    assert_eq!(hex(&gabion_state::key::RenamedKey { directory: Ino(2), name: path("/f"), ino: Ino(3) }.encode()), "7e00000000000000022f66000000000000000003");
     assert_eq!(hex(&TrashedNameKey::of(&path("/d/f~")).encode()), "7d66");
     assert_eq!(hex(&TrashedName { entries: 2, newest: Revision(3) }.encode()), "010203");
     assert_eq!(hex(&LastHolder { ino: Ino(3), removed: None }.encode()), "010300");

@@ -67,7 +67,7 @@ impl World {
         while let Some(part) = next {
             let page = self
                 .machine
-                .read_as(key, |rows| read::earlier_states::page(rows, &path(at), &part));
+                .read_as(key, |rows| read::earlier_states::page(rows, &path(at), None, &part));
             let (_, page) = page.unwrap();
             states.extend(page.states);
             names.extend(page.former_names.iter().map(|former| former.path.to_string()));
@@ -635,7 +635,7 @@ fn a_directory_says_when_it_has_forgotten_its_absences_and_its_departed_entries(
     }
     let past = |ms: i64| {
         let part = HistoryPart::PathAt(ino, start_ms + ms);
-        read::earlier_states::page(&world.machine.rows, &path("/v"), &part)
+        read::earlier_states::page(&world.machine.rows, &path("/v"), None, &part)
             .unwrap()
             .1
     };
@@ -667,7 +667,7 @@ fn the_path_of_an_earlier_time_is_exact_to_the_millisecond() {
     }
     let paths = [0, 1, 2, 3, 4].map(|ms| {
         let part = HistoryPart::PathAt(world.found(&path("/v/e/moved")).entry.ino, start_ms + ms);
-        let (_, page) = read::earlier_states::page(&world.machine.rows, &path("/v/e/moved"), &part).unwrap();
+        let (_, page) = read::earlier_states::page(&world.machine.rows, &path("/v/e/moved"), None, &part).unwrap();
         match page.path_then {
             PathThen::Known(then) => then.to_string(),
             other => format!("{other:?}"),

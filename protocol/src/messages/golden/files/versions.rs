@@ -50,10 +50,16 @@ fn the_query_for_a_former_directory_keeps_its_bytes() {
 
 #[test]
 fn a_history_keeps_its_bytes() {
-    use master::{FormerName, HistoryEvent, HistoryPage, HistoryPart, Store};
+    use master::{HistoryEvent, HistoryPage, HistoryPart, Lead, Store};
     let page = HistoryPage {
         states: Vec::new(),
-        former_names: vec![FormerName { path: path(), until: 7 }],
+        former_names: vec![Lead {
+            path: path(),
+            until: 7,
+            directory: Ino(5),
+            depth: 4,
+            is_own: true,
+        }],
         next: Some(HistoryPart::Versions {
             is_below: true,
             directory: None,
@@ -64,15 +70,14 @@ fn a_history_keeps_its_bytes() {
         path_then: master::PathThen::Absent,
         departed: vec![Ino(9)],
         granted_inodes: [Ino(8)].into(),
-        kept_names: Vec::new(),
-        moved_away: Vec::new(),
     };
     assert_eq!(
         encode(&page),
-        [0, 1, 2, b'/', b'p', 7, 1, 3, 1, 0, 0, 1, 0, 0, 1, 9, 1, 8, 0, 0]
+        [0, 1, 2, b'/', b'p', 7, 5, 4, 1, 1, 3, 1, 0, 0, 1, 0, 0, 1, 9, 1, 8]
     );
     assert_eq!(encode(&HistoryPart::GrantedInodes), [6]);
     assert_eq!(encode(&HistoryPart::BucketInodes), [7]);
+    assert_eq!(encode(&HistoryPart::Renamed(Ino(9))), [8, 9]);
     assert_eq!(encode(&HistoryPart::PathAt(Ino(9), 3)), [5, 9, 6]);
     let places = (master::PathThen::Known(path()), master::PathThen::Forgotten);
     assert_eq!(encode(&places), [1, 2, b'/', b'p', 2]);

@@ -36,6 +36,21 @@ pub struct FormerName {
     pub until: u64,
 }
 
+/// Another name under which the history of a path continues.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lead {
+    /// The path as it was then. No symlink in it is followed.
+    pub path: FsPath,
+    /// The revision up to which it counts.
+    pub until: u64,
+    /// A directory on that path. What another directory has held at the same path does not count.
+    pub directory: Ino,
+    /// How many names of the path have led to that directory.
+    pub depth: usize,
+    /// Whether it is the path of the history before a directory was renamed. Otherwise it is another name of a file.
+    pub is_own: bool,
+}
+
 /// Where an earlier state is kept.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Store {
@@ -74,8 +89,16 @@ pub enum HistoryEvent {
 pub struct EarlierState {
     /// Where it is kept.
     pub store: Store,
-    /// The path that it had.
+    /// The path that it had. Snapshots and versions move with their directory, which therefore counts with its present path.
     pub path: FsPath,
+    /// The path of this state relative to that of the history. It is empty unless that is a directory.
+    pub below: Vec<String>,
+    /// The inode whose state it is.
+    pub file: Ino,
+    /// Whether that inode has the path of the history now.
+    pub is_present_file: bool,
+    /// Whether that inode has ended under the searched name.
+    pub has_ended: bool,
     /// Why it was kept.
     pub event: HistoryEvent,
     /// The time of that event, in milliseconds since 1970.
@@ -93,7 +116,7 @@ pub struct EarlierState {
 pub enum HistoryPart {
     /// The snapshots after this one. They are searched by name, and for the inode that has the path now.
     Snapshots(Option<SnapshotAfter>),
-    /// The directories in the trash that were above the path, and the backups that editors have made of it.
+    /// The directories in the trash that were above the path.
     TrashedDirectories,
     /// The entries of the trash from the path and from below it, after this path and this [removal](crate::messages::master::TrashId::removed).
     Trash(Option<(FsPath, u64)>),
@@ -118,6 +141,8 @@ pub enum HistoryPart {
     GrantedInodes,
     /// The inodes of the S3 bucket at the path: the present one, and the earlier ones that the trash has. No other part leads here.
     BucketInodes,
+    /// The files after this one that were renamed from the path, and then removed. This part follows [`Self::TrashedDirectories`].
+    Renamed(Ino),
 }
 
 /// Where an inode was at a time.
@@ -137,8 +162,8 @@ pub enum PathThen {
 pub struct HistoryPage {
     /// The states, in no particular order.
     pub states: Vec<EarlierState>,
-    /// The paths that the live entry, and the live directories above it, had before. The history continues under them.
-    pub former_names: Vec<FormerName>,
+    /// The other names of what is at the path or has ended there, and of the directories above it.
+    pub former_names: Vec<Lead>,
     /// Where the next page begins, if there is one.
     pub next: Option<HistoryPart>,
     /// The answer to [`HistoryPart::VersionedDirectories`].
@@ -150,8 +175,4 @@ pub struct HistoryPage {
     pub departed: Vec<Ino>,
     /// The answer to [`HistoryPart::GrantedInodes`] and to [`HistoryPart::BucketInodes`].
     pub granted_inodes: BTreeSet<Ino>,
-    /// The former paths of what the trash and versions keep, each with the revision at which that has left the path.
-    pub kept_names: Vec<(u64, FormerName)>,
-    /// The inodes of the states whose file was renamed from the path, but not to a backup. Each has the latest path of that file.
-    pub moved_away: Vec<(Ino, FsPath)>,
 }

@@ -60,13 +60,15 @@ fn the_trash_of_a_target_gets_each_hard_link_that_a_round_removes() {
 
 /// Returns the paths and the lengths of the states that the trash has for `at`, under that path and its former ones.
 fn trashed_history(world: &World, at: &str) -> Vec<(String, u64)> {
-    let page = |at: &FsPath, part| read::earlier_states::page(&world.machine.rows, at, &part).unwrap().1;
-    let former = page(&path(at), HistoryPart::Snapshots(None)).former_names;
-    let names = former.into_iter().map(|former| (former.path, former.until));
-    let mut found = Vec::new();
-    for (at, until) in names.chain([(path(at), u64::MAX)]) {
-        for state in page(&at, HistoryPart::Trash(None)).states {
-            if state.revision <= until && matches!(state.store, Store::Trash(_)) {
+    let page = |lead: Option<&gabion_protocol::messages::master::Lead>, part| {
+        read::earlier_states::page(&world.machine.rows, &path(at), lead, &part)
+            .unwrap()
+            .1
+    };
+    let (leads, mut found) = (page(None, HistoryPart::Snapshots(None)).former_names, Vec::new());
+    for lead in leads.iter().map(Some).chain([None]) {
+        for state in page(lead, HistoryPart::Trash(None)).states {
+            if matches!(state.store, Store::Trash(_)) {
                 found.push((state.path.to_string(), state.metadata.entry.length));
             }
         }
