@@ -25,6 +25,10 @@ pub const MARKER_DIRECTORY_TIME: &str = "\0hidden:directory-time";
 /// It has the milliseconds since 1970, in eight big-endian bytes. The masters set it from feature level 6 on.
 pub const VERSIONS_LOST_UNTIL: &str = "\0hidden:versions.lost-until";
 
+/// The attribute that the masters show for an old version, with the inode number of the directory that it has left. That number has eight
+/// big-endian bytes.
+pub const VERSION_DIRECTORY: &str = "\0hidden:directory";
+
 /// The attribute that the masters show for an old version which is a copy of a file that has lived on. It has the inode number of that
 /// file in eight big-endian bytes, and then in two bytes how many names the file had.
 pub const VERSION_ORIGINAL: &str = "\0hidden:original";

@@ -286,11 +286,50 @@ fn the_trash_undoes_the_same_removals_in_a_versioned_tree() {
         r#"rm $d/top $d/docs/a; echo newer > $d/top; chown 54321:54322 $d/top; fails $top/top gabion trash restore -r $top
         [ "$(cat $d/top $d/docs/a | xargs)" = 'newer docs/a' ]; fails $top/top gabion trash restore -r $top
         gabion trash restore -r $top --to $top-copy; [ $(cat $d-copy/top) = top ]"#,
+        // A file returns to its directory, which was renamed after the removal.
+        r#"rm $d/docs/a; mv $d/docs $d/new; quiet trash restore $top/new/a; mv $d/new $d/docs; [ "$(state $top)" = "$was" ]"#,
+        r#"rm $d/docs/a; mv $d/docs $d/new; quiet trash restore -p $top/docs/a; [ $(cat $d/docs/a) = docs/a ]"#,
+        r#"rm $d/docs/a; mv $d/docs $d/new; quiet trash restore -r $top --at $at; [ -e $d/new/a ]; [ ! -e $d/docs ]"#,
+        r#"rm -r $d/docs/old; mv $d/docs $d/new; quiet trash restore -r $top; [ ! -e $d/docs ]
+        mv $d/new $d/docs; [ "$(state $top)" = "$was" ]"#,
+        // Each run undoes one more operation, and a symlink at the former path hides nothing.
+        r#"rm $d/docs/a; rm $d/docs/old/c; mv $d/docs $d/new; ln -s new $d/docs
+        gabion trash restore -r $top/new; [ -e $d/new/old/c ]; [ ! -e $d/new/a ]; echo newer > $d/new/old/c
+        gabion trash restore -r $top/new; [ "$(cat $d/new/a $d/new/old/c | xargs)" = 'docs/a newer' ]"#,
+        // What a later directory of the former name has lost is another file.
+        r#"rm $d/docs/a; mv $d/docs $d/new; mkdir $d/docs; echo later > $d/docs/a; rm $d/docs/a
+        quiet trash restore $top/new/a; [ $(cat $d/new/a) = docs/a ]"#,
+        r#"rm $d/docs/a; mv $d/docs $d-away; quiet trash restore $top-away/a; [ $(cat $d-away/a) = docs/a ]"#,
     ];
     for root in ["plain", "versioned"] {
         for (count, script) in scripts.iter().enumerate() {
             let start = format!("top=/{root}/{count}; d=$M$top; fill $top; was=$(state $top); at=$(now)");
             mount.run(&format!("{FUNCTIONS}{start}\n{script}"));
+        }
+    }
+}
+
+#[test]
+fn the_last_removal_is_undone_whatever_has_happened_to_the_versioning() {
+    needs!();
+    let cluster = Cluster::plan().masters(1).start();
+    let mount = Mount::start(&cluster, &[]);
+    let changes = [
+        "rm d/f; echo last > d/f; gabion versions enable $top; rm d/f",
+        "gabion versions enable $top; echo last > d/f; gabion versions suspend $top; rm d/f",
+        "gabion versions enable $top; rm d/f; gabion versions suspend $top; echo last > d/f; rm d/f",
+        "gabion versions enable $top; echo last > d/f; rm d/f; mv d e; cd /; mv $M$top $M$top-new
+        top=$top-new; cd $M$top; mv e other; directory=other",
+    ];
+    for (form, restore) in ["$top/$directory/f", "-r --all $top/$directory"]
+        .into_iter()
+        .enumerate()
+    {
+        for (count, change) in changes.into_iter().enumerate() {
+            mount.run(&format!(
+                "top=/{form}-{count}; directory=d; mkdir -p $M$top/d; cd $M$top; echo first > d/f; {change}
+                gabion trash restore {restore}; [ $(gabion cat $top/$directory/f) = last ]"
+            ));
         }
     }
 }

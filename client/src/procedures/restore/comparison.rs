@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use gabion_protocol::access::hidden::{MARKER_DIRECTORY_TIME, MARKER_OPERATION, VERSION_ORIGINAL};
+use gabion_protocol::access::hidden::{MARKER_DIRECTORY_TIME, MARKER_OPERATION, VERSION_DIRECTORY, VERSION_ORIGINAL};
 use gabion_protocol::access::s3::{BUCKET_PREFIX, CREATED, OBJECT_ACL};
 use gabion_protocol::messages::master::{Computed, MetadataRead, Response, SpecialFile};
 use gabion_protocol::permissions::{ACCESS_ACL, Guard, OWNER_BITS, PastAccess, Permissions};
@@ -80,6 +80,8 @@ pub(super) struct Old {
     pub(super) file: Option<(Ino, u64)>,
     /// For an old version or an entry of the trash, the last millisecond in which it had its path.
     pub(super) last_seen_ms: Option<i64>,
+    /// For a version, that path. Its directory may have been renamed since.
+    pub(super) last_path: Option<FsPath>,
 }
 
 impl Old {
@@ -93,6 +95,7 @@ impl Old {
             last,
             file: None,
             last_seen_ms: None,
+            last_path: None,
         }
     }
 
@@ -209,7 +212,12 @@ pub(super) fn filter() -> AttributeFilter {
     use Computed::{Ordinary, PastAccess, Posix, Revision, Settings, Symlinks, Versions};
     AttributeFilter::computed(
         &[Ordinary, PastAccess, Posix, Revision, Settings, Symlinks, Versions],
-        [MARKER_DIRECTORY_TIME, MARKER_OPERATION, VERSION_ORIGINAL],
+        [
+            MARKER_DIRECTORY_TIME,
+            MARKER_OPERATION,
+            VERSION_DIRECTORY,
+            VERSION_ORIGINAL,
+        ],
     )
 }
 

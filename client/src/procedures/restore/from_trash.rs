@@ -4,11 +4,11 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_protocol::limits::DEPTH_MAX;
-use gabion_protocol::messages::master::{HistoryPart, Query, Response, TrashCause, TrashOrigin};
+use gabion_protocol::messages::master::{HistoryPart, Lead, Query, Response, TrashCause, TrashOrigin};
 use gabion_protocol::previous::removed_directories;
 
 use super::comparison::{Comparison, Old, Origin, Pair, Replaces, above, all, is_unfinished, known, rebase};
-use super::from_versions::{Lost, directory_times};
+use super::removed_versions::{Lost, directory_times};
 use super::unfinished::{Undoing, rival_paths};
 use super::{Removals, rewritten};
 use crate::base::error::{Context as _, unpack};
@@ -74,21 +74,25 @@ fn keep_operation(removals: &mut Vec<Removal>, is_last: impl Fn(&TrashEntry) -> 
 
 impl Comparison<'_> {
     pub(super) async fn with_trash_entry(&mut self, what: &TrashRef) -> Result<(), Error> {
-        let (entry, reference) = match (self.named.trash_entry(what).await, what) {
+        let found = match (self.named.trash_entry(what).await, what) {
             (Err(error), TrashRef::Path(path)) if error.is_not_found() => {
                 let within = self.find_within(path, None).await?;
-                let Some(found) = self.newest_removal(path, within).await? else {
-                    return self.with_removed_version(path, error).await;
-                };
-                found
+                self.newest_removal(path, within).await?.ok_or(error)
             }
             (Ok(entry), TrashRef::Path(path)) => {
                 let found = by_number(entry);
-                self.newest_removal(path, Some(found.clone())).await?.unwrap_or(found)
+                Ok(self.newest_removal(path, Some(found.clone())).await?.unwrap_or(found))
             }
-            (found, TrashRef::Within { .. } | TrashRef::Through { .. }) => self.by_place(found?),
-            (found, _) => by_number(found?),
+            (found, TrashRef::Within { .. } | TrashRef::Through { .. }) => Ok(self.by_place(found?)),
+            (found, _) => Ok(by_number(found?)),
         };
+        let rival = found.as_ref().ok().map(|(entry, _)| revision(entry));
+        if let TrashRef::Path(path) = what
+            && Box::pin(self.with_removed_version(path, rival)).await?
+        {
+            return Ok(());
+        }
+        let (entry, reference) = found?;
         // The entry was removed from a path without symlinks. One that is there now would lead it into another directory.
         self.aim(entry.path.clone()).await?;
         let is_begun = known(self.stat(&self.target).await)?
@@ -182,7 +186,7 @@ impl Comparison<'_> {
         let spends_number = is_gone && removals.len() + versions.len() > 1 && removals.iter().any(is_top);
         let begun = Undoing::new(which, &removals, &versions).filter(|_| self.keeps_choice(spends_number));
         let records = Vec::from_iter(removals.extract_if(.., |(entry, _)| is_directory_record(entry)));
-        self.follow_renames(&mut removals).await?;
+        self.follow_renames(&mut removals, &mut versions).await?;
         if let Some(undoing) = &continued {
             self.warn(&format!("this continues an unfinished restore of {path}"));
             let entries = Vec::from_iter(removals.iter().map(|(entry, _)| entry));
@@ -202,8 +206,17 @@ impl Comparison<'_> {
             .await?;
         self.add_records(&mut state, records).await?;
         for Lost { path, old, when, .. } in versions {
-            times.entry(path.clone()).or_insert((KeptIn::Versions, when.0));
-            state.entry(path).or_insert(Some(old));
+            // Versioning may have been switched on or suspended between two removals of a path.
+            let is_file = |other: &Old| !other.found.entry.is_directory();
+            let wins =
+                |(_, other_ms): &(KeptIn, i64)| when.0 != *other_ms && (when.0 < *other_ms) == self.takes_first(which);
+            if state
+                .get(&path)
+                .is_none_or(|other| other.as_ref().is_some_and(is_file) && times.get(&path).is_some_and(wins))
+            {
+                times.insert(path.clone(), (KeptIn::Versions, when.0));
+                state.insert(path, Some(old));
+            }
         }
         for loss in self.client.trash_losses(path).await? {
             self.warn(&format!(
@@ -245,6 +258,10 @@ impl Comparison<'_> {
         self.open_trees().await
     }
 
+    fn takes_first(&self, which: Removals) -> bool {
+        matches!(which, Removals::Since(_)) || which == Removals::Last && self.options.force
+    }
+
     /// Chooses among `removals`, which are sorted from the newest on. Each path gets its newest one, or its first one since the time.
     fn choose_removals(
         &mut self,
@@ -252,7 +269,7 @@ impl Comparison<'_> {
         mut removals: Vec<Removal>,
         undoing: Option<&Undoing>,
     ) -> BTreeMap<FsPath, Removal> {
-        let takes_first = matches!(which, Removals::Since(_)) || which == Removals::Last && self.options.force;
+        let takes_first = self.takes_first(which);
         if takes_first {
             removals.reverse();
         }
@@ -273,31 +290,43 @@ impl Comparison<'_> {
         chosen
     }
 
-    /// Moves `removals`, which are sorted from the newest on, along with those of their directories that were renamed within the source.
-    async fn follow_renames(&self, removals: &mut [Removal]) -> Result<(), Error> {
-        let mut places = BTreeMap::<Ino, FsPath>::new();
+    /// Moves `removals`, which are sorted from the newest on, and `versions` along with those of their directories that were renamed
+    /// within the source.
+    async fn follow_renames(&self, removals: &mut [Removal], versions: &mut [Lost]) -> Result<(), Error> {
+        let mut places = BTreeMap::new();
         for (entry, reference) in removals {
-            let directory = entry.origin.as_ref().map(|origin| origin.directory);
-            let (Some(directory), Some((parent, name)), TrashRef::Ino(_)) =
-                (directory, entry.path.parent_and_name(), reference)
-            else {
-                continue;
-            };
-            let is_parent = |found: Metadata| found.entry.ino == directory;
-            let place = match places.contains_key(&directory)
-                || !known(self.stat(&parent).await)?.flatten().is_some_and(is_parent)
-            {
-                true => self.path_of(directory, &places).await?,
-                false => None,
-            };
-            let place = place.filter(|place| self.source.holds(place)).unwrap_or(parent);
-            entry.path = place.join(name)?;
-            places.insert(directory, place);
-            if entry.entry.is_directory() {
-                places.insert(entry.id.ino, entry.path.clone());
+            if let (Some(origin), TrashRef::Ino(_)) = (&entry.origin, reference) {
+                entry.path = self.follow(&entry.path, Some(origin.directory), &mut places).await?;
+                places.extend(entry.entry.is_directory().then(|| (entry.id.ino, entry.path.clone())));
             }
         }
+        for lost in versions {
+            lost.path = self.follow(&lost.path, lost.directory, &mut places).await?;
+        }
         Ok(())
+    }
+
+    /// Returns the path for what has left `path` in `directory`. `places` has the paths of the directories that are known already.
+    pub(super) async fn follow(
+        &self,
+        path: &FsPath,
+        directory: Option<Ino>,
+        places: &mut BTreeMap<Ino, FsPath>,
+    ) -> Result<FsPath, Error> {
+        let (Some(directory), Some((parent, name))) = (directory, path.parent_and_name()) else {
+            return Ok(path.clone());
+        };
+        let is_parent = |found: Metadata| found.entry.ino == directory;
+        let place = match places.contains_key(&directory)
+            || !known(self.stat(&parent).await)?.flatten().is_some_and(is_parent)
+        {
+            true => self.path_of(directory, places).await?,
+            false => None,
+        };
+        let place = place.filter(|place| self.source.holds(place)).unwrap_or(parent);
+        let followed = place.join(name)?;
+        places.insert(directory, place);
+        Ok(followed)
     }
 
     /// Adds what undoes the changes and renames of directories that `records` describe, which are sorted from the newest on. A
@@ -359,35 +388,37 @@ impl Comparison<'_> {
         Ok(found.filter(|found| found.entry.ino == ino).map(|found| (path, found)))
     }
 
+    /// Returns the paths that `path` had before renames of directories. If it is gone, the trash knows those.
+    pub(super) async fn former_names(&self, path: &FsPath) -> Result<Vec<Lead>, Error> {
+        let mut names = Vec::<Lead>::new();
+        if self.client.is_upgraded() {
+            for part in [HistoryPart::Snapshots(None), HistoryPart::Trash(None)] {
+                let page = known(self.client.history_page(path, part).await)?.map(|(_, page)| page);
+                names.extend(page.unwrap_or_default().former_names);
+            }
+        }
+        names.retain(|former| former.is_own);
+        Ok(names)
+    }
+
     /// Returns the entries that have left `top` since `at_ms`.
     pub(super) async fn removals_since(&self, top: &FsPath, at_ms: i64) -> Result<Vec<Removal>, Error> {
         let mut entries = self.client.trash_below(&[top]).await?;
-        if self.client.is_upgraded() {
-            // The directory may have had other paths when it lost some of them. If it is gone, the trash knows those.
-            let mut former_names = Vec::new();
-            for part in [HistoryPart::Snapshots(None), HistoryPart::Trash(None)] {
-                let page = known(self.client.history_page(top, part).await)?.map(|(_, page)| page);
-                former_names.extend(
-                    page.into_iter()
-                        .flat_map(|page| page.former_names)
-                        .filter(|former| former.is_own),
-                );
-            }
-            for former in former_names {
-                for mut entry in self.client.trash_below(&[&former.path]).await? {
-                    let is_earlier = entry
-                        .origin
-                        .as_ref()
-                        .is_some_and(|origin| origin.revision <= former.until);
-                    if is_earlier && entry.path != former.path && !top.holds(&entry.path) {
-                        entry.path = rebase(&entry.path, &former.path, top)?;
-                        entries.push(entry);
-                    }
+        // The directory may have had other paths when it lost some of them.
+        for former in self.former_names(top).await? {
+            for mut entry in self.client.trash_below(&[&former.path]).await? {
+                let is_earlier = entry
+                    .origin
+                    .as_ref()
+                    .is_some_and(|origin| origin.revision <= former.until);
+                if is_earlier && entry.path != former.path && !top.holds(&entry.path) {
+                    entry.path = rebase(&entry.path, &former.path, top)?;
+                    entries.push(entry);
                 }
             }
-            entries.sort_by_key(|entry| entry.id);
-            entries.dedup_by_key(|entry| entry.id);
         }
+        entries.sort_by_key(|entry| entry.id);
+        entries.dedup_by_key(|entry| entry.id);
         // An old version that was displaced from its archive has no path to return to.
         entries.retain(|entry| entry.removed_ms >= at_ms && split_version_position(entry.path.as_str()).is_none());
         Ok(Vec::from_iter(entries.into_iter().map(by_number)))

@@ -1,27 +1,21 @@
 //! Chooses the versions that a restore brings back.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use gabion_protocol::access::hidden::{MARKER_DIRECTORY_TIME, MARKER_OPERATION, VERSION_ORIGINAL, VERSIONS_LOST_UNTIL};
-use gabion_protocol::messages::decode;
-use gabion_protocol::messages::master::{FileTime, HistoryPart};
+use gabion_protocol::access::hidden::{HIDDEN_PREFIX, VERSION_ORIGINAL, VERSIONS_LOST_UNTIL};
 use gabion_protocol::process::wall_ms;
 
-use super::Removals;
 use super::comparison::{Comparison, Old, Origin, Replaces, above, filter, is_old, known};
-use super::from_trash::{PAUSE_MS, Removal, revision};
-use super::unfinished::{Undoing, operation_of};
 use crate::procedures::tree::lookup::is_absent;
 use crate::procedures::tree::place::remote_below;
 use crate::versions::{VERSIONS_DIRECTORY, VersionId, VersionPage, Versioning, archived_path, existed_since_ms};
 use crate::{Entry, Error, ErrorCode, FsPath, Ino, KeptIn, KeyQuery, Metadata};
 
-fn is_marker(version: &Metadata) -> bool {
+pub(super) fn is_marker(version: &Metadata) -> bool {
     version.version_info().is_some_and(|info| info.is_marker)
 }
 
-fn is_null(version: &Metadata) -> bool {
+pub(super) fn is_null(version: &Metadata) -> bool {
     version.version_info().is_some_and(|info| info.id() == VersionId::Null)
 }
 
@@ -29,7 +23,7 @@ fn is_null(version: &Metadata) -> bool {
 ///
 /// While versioning is suspended, a file becomes a new null version when it is restored. Only its modification time then shows that
 /// it is older. It counts if that lies before `at_ms`, and after the time of the numbered version.
-fn pick(versions: &[Metadata], at_ms: i64, is_suspended: bool) -> (Option<&Metadata>, bool) {
+pub(super) fn pick(versions: &[Metadata], at_ms: i64, is_suspended: bool) -> (Option<&Metadata>, bool) {
     let later = versions
         .iter()
         .take_while(|version| existed_since_ms(version) > at_ms)
@@ -50,7 +44,7 @@ fn pick(versions: &[Metadata], at_ms: i64, is_suspended: bool) -> (Option<&Metad
 }
 
 /// Describes the `version` of `path` in the versioned directory `root`. All `versions` of that path begin with the newest.
-fn stored(root: &FsPath, path: &FsPath, version: &Metadata, versions: &[Metadata]) -> Result<Old, Error> {
+pub(super) fn stored(root: &FsPath, path: &FsPath, version: &Metadata, versions: &[Metadata]) -> Result<Old, Error> {
     let key = Vec::from_iter(path.names().skip(root.names().count())).join("/");
     let at = match version.version_info().filter(|info| info.is_old) {
         Some(info) => remote_below(&root.join(VERSIONS_DIRECTORY)?, &archived_path(&key, info.number))?,
@@ -62,7 +56,7 @@ fn stored(root: &FsPath, path: &FsPath, version: &Metadata, versions: &[Metadata
     old.found
         .attributes
         .extended
-        .retain(|(name, _)| name != MARKER_OPERATION && name != VERSION_ORIGINAL);
+        .retain(|(name, _)| !name.starts_with(HIDDEN_PREFIX));
     let original = version.attribute(VERSION_ORIGINAL).and_then(|bytes| {
         let (ino, names) = bytes.split_first_chunk()?;
         Some((
@@ -74,86 +68,8 @@ fn stored(root: &FsPath, path: &FsPath, version: &Metadata, versions: &[Metadata
     let mut changes = versions.array_windows();
     let end = changes.find(|[_, earlier]| earlier.entry.ino == version.entry.ino);
     old.last_seen_ms = end.map(|[later, _]| existed_since_ms(later).saturating_sub(1).max(existed_since_ms(version)));
+    old.last_path = Some(path.clone());
     Ok(Old { last, file, ..old })
-}
-
-/// Returns the operation that has removed or replaced the `earlier` one of two neighbouring versions.
-fn operation([later, earlier]: &[Metadata; 2]) -> Option<u64> {
-    let bytes = if is_marker(later) { later } else { earlier }.attribute(MARKER_OPERATION)?;
-    Some(u64::from_be_bytes(bytes.try_into().ok()?))
-}
-
-/// Returns the last removal or replacement among a file's `versions`, and the version from before it. With `whole`, that is the one from
-/// before all changes of the same operation.
-fn last_change(versions: &[Metadata], whole: bool) -> Option<(&[Metadata; 2], &Metadata)> {
-    let mut changes = versions.array_windows().filter(|[_, earlier]| !is_marker(earlier));
-    let last = changes.next()?;
-    let mut first = last;
-    while let Some(change) = changes
-        .next()
-        .filter(|change| whole && operation(change) == operation(last))
-        && existed_since_ms(&first[0]).saturating_sub(existed_since_ms(&change[0])) <= PAUSE_MS
-    {
-        first = change;
-    }
-    Some((last, &first[1]))
-}
-
-/// Returns the first removal since `at_ms` among a file's `versions`. A rename leaves a delete marker too, but only the version
-/// below that names an operation. Before feature level 6, neither did.
-fn first_removal(versions: &[Metadata], at_ms: i64) -> Option<&[Metadata; 2]> {
-    versions.array_windows().rfind(|change @ [later, earlier]| {
-        let is_rename = operation(change).is_none() && earlier.attribute(MARKER_OPERATION).is_some();
-        is_marker(later) && !is_marker(earlier) && !is_rename && existed_since_ms(later) >= at_ms
-    })
-}
-
-/// A versioned file that was removed or replaced.
-pub(super) struct Lost {
-    pub(super) path: FsPath,
-    pub(super) old: Old,
-    /// The time of the loss, and the revision that orders the losses of one millisecond.
-    pub(super) when: (i64, u64),
-    pub(super) operation: Option<u64>,
-    /// The time that its directory had before it was removed.
-    directory_modified: Option<FileTime>,
-    /// Whether a newer file has its path, and must stay.
-    is_blocked: bool,
-}
-
-impl Lost {
-    /// Returns whether it is newer than `at_ms`, and belongs to a later directory than one of the `chosen` ones.
-    pub(super) fn is_from_later_directory(&self, at_ms: i64, chosen: &BTreeMap<FsPath, Removal>) -> bool {
-        let mut directories = above(&self.path).filter_map(|directory| chosen.get(&directory));
-        existed_since_ms(&self.old.found) > at_ms && directories.any(|(entry, _)| revision(entry) < self.when.1)
-    }
-
-    fn conflict(&self) -> (String, Error) {
-        let message = format!("cannot restore {}: a newer file has that path", self.path);
-        let help = "use --force to replace it, or --to PATH to restore the tree elsewhere";
-        (self.path.to_string(), Error::refused(ErrorCode::Exists, message, help))
-    }
-}
-
-/// Returns the revision at which each directory has lost the first of `versions`, and the time that it had before.
-pub(super) fn directory_times(versions: &[Lost]) -> BTreeMap<FsPath, (u64, FileTime)> {
-    let time = |lost: &Lost| Some((above(&lost.path).next()?, (lost.when.1, lost.directory_modified?)));
-    let mut times = Vec::from_iter(versions.iter().filter_map(time));
-    times.sort_by_key(|(_, first)| Reverse(*first));
-    BTreeMap::from_iter(times)
-}
-
-/// Adds the names of `removed` files that an interrupted restore has brought back, so that the others are linked to those.
-fn add_returned_links(removed: &mut Vec<Lost>, returned: Vec<Lost>) {
-    let file = |lost: &Lost| {
-        (
-            lost.old.file.map(|(file, _)| file),
-            lost.old.found.generation,
-            lost.operation,
-        )
-    };
-    let files = BTreeSet::from_iter(removed.iter().map(file));
-    removed.extend(returned.into_iter().filter(|lost| files.contains(&file(lost))));
 }
 
 impl Comparison<'_> {
@@ -168,7 +84,7 @@ impl Comparison<'_> {
             self.resolve(path).await?
         };
         self.aim(source).await?;
-        let versions = self.versions_of_source().await?;
+        let versions = self.versions_of(&self.source).await?;
         let found = match id {
             Some(id) => {
                 self.client
@@ -195,31 +111,9 @@ impl Comparison<'_> {
         self.add_version(&found, &versions).await
     }
 
-    /// Chooses the version that the removal of `path` has left. If there is none, it returns the error of the trash.
-    pub(super) async fn with_removed_version(&mut self, path: &FsPath, error: Error) -> Result<(), Error> {
-        let Some(source) = known(self.resolve(path).await)?.filter(|_| self.client.is_upgraded()) else {
-            return Err(error);
-        };
-        self.source.clone_from(&source);
-        if self.versioned_directory().await?.is_none() {
-            return Err(error);
-        }
-        let versions = self.versions_of_source().await?;
-        // Each further S3 request to delete the file adds a marker.
-        let markers = versions.iter().take_while(|version| is_marker(version)).count();
-        match versions.split_at(markers) {
-            // A null marker has displaced the removed file, so the version below it is an older one.
-            (markers @ [_, ..], [last, ..]) if !markers.iter().any(is_null) => {
-                self.aim(source).await?;
-                self.add_version(last, &versions).await
-            }
-            _ => Err(error),
-        }
-    }
-
     async fn add_version(&mut self, version: &Metadata, versions: &[Metadata]) -> Result<(), Error> {
         let root = self
-            .versioned_directory()
+            .versioned_directory(&self.source)
             .await?
             .map_or_else(FsPath::root, |(root, _)| root);
         let old = stored(&root, &self.source, version, versions)?;
@@ -235,7 +129,7 @@ impl Comparison<'_> {
 
     pub(super) async fn with_versions(&mut self, path: &FsPath, at_ms: i64) -> Result<(), Error> {
         self.aim(self.resolve(path).await?).await?;
-        let versions = self.versions_of_source().await?;
+        let versions = self.versions_of(&self.source).await?;
         if let (Some(version), _) = pick(&versions, at_ms, false) {
             return self.add_version(version, &versions).await;
         }
@@ -254,7 +148,7 @@ impl Comparison<'_> {
             );
         }
         let enable = "enable versioning with `gabion versions enable`";
-        let Some((root, Versioning { is_suspended, .. })) = self.versioned_directory().await? else {
+        let Some((root, Versioning { is_suspended, .. })) = self.versioned_directory(&self.source).await? else {
             return refuse(": it is not in a versioned directory that this key can read", enable);
         };
         if is_suspended && is_in_place && self.client.trash_summary().await?.keep_ms == 0 {
@@ -368,118 +262,9 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// Returns the versioned files that `which` removals have taken from the source, from the newest on. If those make up a later
-    /// operation than the `removals` in the trash, it clears them. A `continued` restore keeps its operation. A file whose path is taken
-    /// becomes a conflict.
-    pub(super) async fn removed_versions(
-        &mut self,
-        which: Removals,
-        removals: &mut Vec<Removal>,
-        continued: Option<&Undoing>,
-    ) -> Result<Vec<Lost>, Error> {
-        let roots = match self.versioned_directory().await? {
-            Some((root, _)) => vec![root],
-            None => self.versioned_below().await?,
-        };
-        let (mut removed, mut returned, force) = (Vec::new(), Vec::new(), self.options.force);
-        for root in &roots {
-            let mut choose = |path: FsPath, versions: &[Metadata]| {
-                let whole = force && matches!(which, Removals::Last | Removals::With(_));
-                let Some((mut change, mut before)) = last_change(versions, whole) else {
-                    return Ok(());
-                };
-                let mut is_removed = is_marker(&versions[0]);
-                if let Removals::Since(at_ms) = which {
-                    match first_removal(versions, at_ms) {
-                        Some(first) => (change, before) = (first, &first[1]),
-                        None => is_removed = false,
-                    }
-                }
-                let bytes = |found: &Metadata| (found.entry.length, found.entry.crc);
-                let is_recreated = is_marker(&change[0]) && !is_old(&versions[0]);
-                let is_taken = is_recreated && operation(change).is_some() && bytes(&versions[0]) != bytes(before);
-                let is_taken = is_taken && !force && which != Removals::All;
-                let version = match which {
-                    Removals::Since(at_ms) if force => {
-                        pick(versions, at_ms, false).0.or_else(|| is_removed.then_some(before))
-                    }
-                    _ => (is_removed || is_taken || force && operation(change).is_some()).then_some(before),
-                };
-                let content = |found: &Metadata| (bytes(found), found.entry.modified_ms);
-                let is_back = is_recreated && content(&versions[0]) == content(before);
-                let list = if version.is_some() { &mut removed } else { &mut returned };
-                if let Some(version) = version
-                    .or_else(|| is_back.then_some(before))
-                    .filter(|version| is_old(version))
-                {
-                    let revision = change[0].revision.map_or(0, |revision| revision.changed);
-                    list.push(Lost {
-                        old: stored(root, &path, version, versions)?,
-                        path,
-                        when: (existed_since_ms(&change[0]), revision),
-                        operation: operation(change),
-                        directory_modified: change[0]
-                            .attribute(MARKER_DIRECTORY_TIME)
-                            .and_then(|bytes| decode(bytes).ok()),
-                        is_blocked: is_taken && self.is_in_place(),
-                    });
-                }
-                Ok(())
-            };
-            let mut top = root;
-            if root.holds(&self.source) {
-                top = &self.source;
-                choose(top.clone(), &self.versions_of_source().await?)?;
-            }
-            if known(self.each_key(top, "", choose).await)?.is_none() {
-                self.warn("versions keep the files that were removed there, and this key may not read those");
-            }
-        }
-        removed.sort_by_key(|lost| Reverse(lost.when));
-        let mut last = removals
-            .first()
-            .map(|(entry, _)| (entry.removed_ms, operation_of(entry)));
-        if let Some(undoing) = continued {
-            last = Some((undoing.first_ms, undoing.operation));
-        } else if let Some(lost) = removed.iter().find(|lost| lost.operation.is_some())
-            && which == Removals::Last
-            && removals
-                .first()
-                .is_none_or(|(entry, _)| (entry.removed_ms, revision(entry)) < lost.when)
-        {
-            if last.is_some_and(|(_, other)| other != lost.operation) {
-                removals.clear();
-            }
-            last = Some((lost.when.0, lost.operation));
-        }
-        let first_ms = removals.last().map_or(i64::MAX, |(entry, _)| entry.removed_ms);
-        let count = |removed: &[Lost]| removed.iter().filter(|lost| lost.operation.is_some()).count();
-        let total = count(&removed);
-        removed.retain(|Lost { when, operation, .. }| match (which, &mut last) {
-            (Removals::Since(at_ms), _) => when.0 >= at_ms,
-            (Removals::All, _) => operation.is_some() && continued.is_none_or(|undoing| when.1 <= undoing.last),
-            (_, Some((since_ms, wanted))) if *wanted == *operation => {
-                let belongs = (*since_ms).min(first_ms).saturating_sub(when.0) <= PAUSE_MS;
-                *since_ms = if belongs { when.0 } else { *since_ms };
-                belongs
-            }
-            _ => false,
-        });
-        let left = total - count(&removed);
-        if left > 0 && which == Removals::Last {
-            self.control.note(&format!(
-                "versions keep {left} more from other operations; choose those with --at TIME or --all"
-            ));
-        }
-        let blocked = removed.extract_if(.., |lost| lost.is_blocked);
-        self.conflicts.extend(blocked.map(|lost| lost.conflict()));
-        add_returned_links(&mut removed, returned);
-        Ok(removed)
-    }
-
-    /// Returns the versioned directory at or above the source.
-    async fn versioned_directory(&self) -> Result<Option<(FsPath, Versioning)>, Error> {
-        for path in std::iter::once(self.source.clone()).chain(above(&self.source)) {
+    /// Returns the versioned directory at or above `path`.
+    pub(super) async fn versioned_directory(&self, path: &FsPath) -> Result<Option<(FsPath, Versioning)>, Error> {
+        for path in std::iter::once(path.clone()).chain(above(path)) {
             if let Some(settings) = self.stat(&path).await?.and_then(|found| found.versioning()) {
                 return Ok(Some((path, settings)));
             }
@@ -487,37 +272,26 @@ impl Comparison<'_> {
         Ok(None)
     }
 
-    /// Returns the versioned directories below the source that have old versions.
-    async fn versioned_below(&self) -> Result<Vec<FsPath>, Error> {
-        let mut found = Vec::new();
-        let mut next = self
-            .client
-            .is_upgraded()
-            .then_some(HistoryPart::VersionedDirectories(None));
-        while let Some(part) = next {
-            let answer = known(self.client.history_page(&self.source, part).await)?;
-            let page = answer.map(|(_, page)| page).unwrap_or_default();
-            found.extend(page.versioned_directories);
-            next = page.next;
+    /// Returns the versions at `path`, from the newest on.
+    pub(super) async fn versions_of(&self, path: &FsPath) -> Result<Vec<Metadata>, Error> {
+        match path.parent_and_name() {
+            Some((directory, name)) => self.versions_of_key(&directory, name).await,
+            None => Ok(Vec::new()),
         }
+    }
+
+    pub(super) async fn versions_of_key(&self, directory: &FsPath, key: &str) -> Result<Vec<Metadata>, Error> {
+        let mut found = Vec::new();
+        let keep = |_, versions: &[Metadata]| {
+            found = versions.to_vec();
+            Ok(())
+        };
+        known(self.each_key(directory, key, keep).await)?;
         Ok(found)
     }
 
-    /// Returns the versions at the path of the source itself, from the newest on.
-    async fn versions_of_source(&self) -> Result<Vec<Metadata>, Error> {
-        let mut found = Vec::new();
-        if let Some((directory, name)) = self.source.parent_and_name() {
-            let keep = |_, versions: &[Metadata]| {
-                found = versions.to_vec();
-                Ok(())
-            };
-            known(self.each_key(&directory, name, keep).await)?;
-        }
-        Ok(found)
-    }
-
-    /// Calls `each` with the versions of every path below `directory`, or only with those of `name` unless that is empty.
-    async fn each_key(
+    /// Calls `each` with the versions of the key `name` below `directory`. If that is empty or ends in a slash, all keys below it count.
+    pub(super) async fn each_key(
         &self,
         directory: &FsPath,
         name: &str,
@@ -525,7 +299,7 @@ impl Comparison<'_> {
     ) -> Result<(), Error> {
         let mut query = KeyQuery {
             prefix: name.to_owned(),
-            is_recursive: name.is_empty(),
+            is_recursive: name.is_empty() || name.ends_with('/'),
             attributes: filter(),
             ..KeyQuery::default()
         };
@@ -537,7 +311,7 @@ impl Comparison<'_> {
             };
             query.after = page.next;
             for listed in page.versions {
-                if !name.is_empty() && listed.key != name {
+                if !query.is_recursive && listed.key != name {
                     query.after = None;
                     break;
                 }

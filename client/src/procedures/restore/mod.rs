@@ -27,6 +27,7 @@ mod linked_versions;
 mod narrowing;
 mod order;
 mod other_grants;
+mod removed_versions;
 mod request;
 mod rewritten;
 mod room;

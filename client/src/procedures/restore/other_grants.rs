@@ -125,6 +125,7 @@ async fn has_held(
             (PathThen::Known(then), Origin::Trash(reference, _)) => {
                 known(of.client.trash_entry(reference).await)?.is_some_and(|removed| then.holds(&removed.path))
             }
+            (PathThen::Known(then), _) => old.last_path.as_ref().is_some_and(|last| then.holds(last)),
             _ => false,
         };
         if is_above {

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::comparison::{Comparison, above, all, known};
 use super::from_trash::{Removal, revision};
-use super::from_versions::Lost;
+use super::removed_versions::Lost;
 use super::{Removals, Restore};
 use crate::{AttributeChange, AttributeFilter, ChangeOptions, Error, FsPath, Ino, TrashEntry};
 
