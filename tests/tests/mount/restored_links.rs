@@ -20,3 +20,42 @@ fn a_restore_needs_room_in_a_quota_that_has_only_other_names() {
     limit("12");
     mount.run(&format!(r#"{restore}; [ "$({both})" = 'first other' ]"#));
 }
+
+#[test]
+fn a_restore_is_refused_exactly_if_the_quota_of_another_name_would_stop_it() {
+    needs!();
+    let cluster = Cluster::plan().masters(1).start();
+    let mount = Mount::start(&cluster, &[]);
+    // One program makes all changes, and `w` has a quota of 12 bytes. Both files had 6 bytes.
+    let cases = [
+        // `w` is full, but the restore frees space there first.
+        ("ln w/a q; : > w/a; echo longer-text > w/b", "q", 6),
+        // The other names are in different quotas.
+        ("ln w/a q; ln w/b r; : > w/a; : > w/b", "q", 6),
+        // One file shrinks, and so makes room for the other.
+        ("ln w/a w/b q; : > w/a; echo longer-text > w/b", "q", 12),
+        // The other name keeps a version of the present content.
+        ("ln w/a q; echo x > w/a; gabion versions enable $top/q", "q", 8),
+        // A name in a new directory must not get the old content, so that becomes a separate file.
+        ("echo x > w/a; ln w/a q", ".", 14),
+    ];
+    for (top, (change, limited, needed)) in cases.into_iter().enumerate() {
+        let run = |script: &str| mount.run(&format!("top=/{top}; mkdir -p $M$top/{{w,q,r}}; cd $M$top; {script}"));
+        let limit = |below: &str, bytes: u64| {
+            let (path, bytes) = (format!("/{top}/{}", below.trim_matches('.')), bytes.to_string());
+            let arguments = ["quota", "set", path.trim_end_matches('/'), "--bytes", bytes.as_str()];
+            cluster.operator().args(arguments).run().ok();
+        };
+        run(&format!("echo first > w/a; echo other > w/b; {change}"));
+        limit("w", 12);
+        limit("r", 6);
+        let (restore, both) = (
+            "gabion trash restore -r --force $top/w",
+            "$(gabion cat $top/w/{a,b} | xargs)",
+        );
+        limit(limited, needed - 1);
+        run(&format!(r#"was={both}; fails quota {restore}; [ "{both}" = "$was" ]"#));
+        limit(limited, needed);
+        run(&format!(r#"{restore}; [ "{both}" = 'first other' ]"#));
+    }
+}

@@ -1,16 +1,17 @@
 //! Refuses a restore that a quota would stop. It replays the steps in their order, and counts as the masters do.
 //!
 //! A first pass assumes the worst about hard links and whole trees, which costs no listing. Only if that does not fit, a second one
-//! lists the trees, and finds out which names of the linked files each quota contains.
+//! lists the trees, and asks the masters how many names of the linked files each quota contains.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_protocol::limits::LIST_PAGE_MAX;
-use gabion_protocol::messages::master::MetadataRead;
+use gabion_protocol::messages::master::{LinkQuotas, MetadataRead, Query, Response};
 
 use super::comparison::{Comparison, Origin, above, all, known, links, special};
 use super::order::{Turn, turn};
 use super::step::{Act, Link, Step};
+use crate::base::error::{Context as _, unpack};
 use crate::procedures::tree::place::remote_below;
 use crate::versions::{VERSIONS_DIRECTORY, VersionId, archived_path};
 use crate::{Error, ErrorCode, FsPath, Ino, Metadata, QuotaUse, Right};
@@ -39,10 +40,17 @@ struct Effect {
     /// The bytes and the entries.
     weight: [u64; 2],
     file: Option<File>,
+    /// The file that gets its old content in place. That changes each quota that has one of its names, wherever the path is.
+    refilled: Option<Ino>,
 }
 
+/// The quotas that contain the names of each file.
+type Linked = BTreeMap<Ino, LinkQuotas>;
+
 struct Quota {
+    /// Its directory, or else the path of a restored file that has another name in it.
     path: FsPath,
+    ino: Ino,
     usage: QuotaUse,
     /// The existing directories that it covers; `None` if its own directory comes back from the trash.
     directories: Option<BTreeSet<Ino>>,
@@ -50,70 +58,58 @@ struct Quota {
 
 /// Refuses steps that exceed a quota, or that change a directory which is read-only.
 pub(super) async fn check(of: &Comparison<'_>, steps: &[Step]) -> Result<(), Error> {
-    let rough = Effects::collect(of, steps, false).await?;
-    let mut tight = quotas(of, steps, &rough).await?;
-    tight.retain(|quota| quota.replay(of, &rough, Some(BTreeMap::new())).is_err());
-    if !tight.is_empty() {
-        let exact = Effects::collect(of, steps, true).await?;
-        for quota in &tight {
-            // The search for names lists the whole tree of the quota, so it waits until nothing else can decide.
-            quota.replay(of, &exact, None)?;
-            let names = quota.count_names(of, &exact).await?;
-            quota.replay(of, &exact, Some(names))?;
-        }
+    let mut refills = BTreeMap::new();
+    for step in steps {
+        refills.extend(
+            former_content(of, step)
+                .await?
+                .map(|(file, refill)| (file, Some(refill))),
+        );
     }
-    check_other_names(of, steps).await
-}
-
-/// Refuses steps that make files outgrow a quota above their other names. The masters tell only how much room a file has, so this
-/// assumes that its tightest quota also contains the files that have no more room.
-async fn check_other_names(of: &Comparison<'_>, steps: &[Step]) -> Result<(), Error> {
-    let mut growing = BTreeMap::new();
-    for step in steps.iter().filter(|step| step.act == Act::Copy && refills(of, step)) {
-        if let (Some(present), Some(wanted)) = (step.present.as_deref(), step.wanted.as_deref())
-            && wanted.entry.length > present.entry.length
+    let mut linked = ask_about(of, refills).await?;
+    let rough = Effects::collect(of, steps, &linked, false).await?;
+    let mut tight = quotas(of, steps, &rough, &linked).await?;
+    tight.retain(|quota| quota.replay(of, &rough, &linked).is_err());
+    if tight.is_empty() {
+        return Ok(());
+    }
+    let (exact, mut others) = (Effects::collect(of, steps, &linked, true).await?, BTreeMap::new());
+    for effect in &exact {
+        if let Some(File::Existing(file)) = effect.file
+            && !linked.contains_key(&file)
         {
-            let growth = wanted.entry.length - present.entry.length;
-            growing.insert(present.entry.ino, (step.path.clone(), growth));
+            others.insert(file, None);
         }
     }
-    let mut searches = Vec::new();
-    for (file, (path, _)) in &growing {
-        searches.push(room_elsewhere(of, *file, existing_parent(of, path)));
-    }
-    let rooms = all(searches).await?;
-    let mut limited = Vec::<(u64, u64, FsPath)>::new();
-    for (room, (path, growth)) in rooms.into_iter().zip(growing.into_values()) {
-        limited.extend(room.map(|room| (room, growth, path)));
-    }
-    limited.sort_by_key(|(room, ..)| *room);
-    let mut needed = 0_u64;
-    for (room, growth, path) in limited {
-        needed = needed.saturating_add(growth);
-        if needed > room {
-            let message = format!(
-                "cannot restore {}: the quota above a hard link of {path} has room for {room} bytes, but {needed} are needed",
-                of.target
-            );
-            let help = "free some space there, raise the quota, restore single files, or use --to PATH";
-            return Err(Error::refused(ErrorCode::QuotaExceeded, message, help));
-        }
-    }
-    Ok(())
+    linked.extend(ask_about(of, others).await?);
+    tight.iter().try_for_each(|quota| quota.replay(of, &exact, &linked))
 }
 
-/// Returns by how many bytes `file` may grow, if that is less than the quotas above `directory` allow.
-async fn room_elsewhere(of: &Comparison<'_>, file: Ino, directory: Ino) -> Result<Option<u64>, Error> {
-    let here = known(of.client.at(directory).growth_left().await)?.unwrap_or(u64::MAX);
-    Ok(known(of.client.at(file).growth_left().await)?.filter(|room| *room < here))
+/// Returns the linked file that `step` may refill, with its former content and the directory of the step.
+async fn former_content(of: &Comparison<'_>, step: &Step) -> Result<Option<(Ino, (Ino, Ino))>, Error> {
+    let Some(present) = step
+        .present
+        .as_deref()
+        .filter(|present| step.act == Act::Copy && links(present) > 1)
+    else {
+        return Ok(None);
+    };
+    let content = match &step.origin {
+        Origin::Trash(_, Some(original)) if original.ino == present.entry.ino => step.entry().map(|entry| entry.ino),
+        Origin::Stored(version) if of.keeps_inode => of.stat(version).await?.map(|found| found.entry.ino),
+        _ => None,
+    };
+    Ok(content.map(|content| (present.entry.ino, (content, existing_parent(of, &step.path)))))
 }
 
-/// Returns whether the copy that `step` makes goes into the present file, so that all names of that get the old content.
-fn refills(of: &Comparison<'_>, step: &Step) -> bool {
-    step.present.as_deref().is_some_and(|present| {
-        let is_own = matches!(&step.origin, Origin::Trash(_, Some(original)) if original.ino == present.entry.ino);
-        links(present) > 1 && (of.keeps_inode || is_own)
-    })
+async fn ask_about(of: &Comparison<'_>, files: BTreeMap<Ino, Option<(Ino, Ino)>>) -> Result<Linked, Error> {
+    let questions = files.into_iter().map(|(file, refill)| async move {
+        let answer = of.client.state.masters.query(Query::LinkQuotas { file, refill }).await;
+        let found = unpack!(answer, Response::LinkQuotas(found) => found);
+        let found = known(found.context(|| format!("cannot restore {}", of.target)))?;
+        Ok::<_, Error>((file, found.unwrap_or_default()))
+    });
+    Ok(Linked::from_iter(all(Vec::from_iter(questions)).await?))
 }
 
 /// Returns the nearest directory above `path` that exists now.
@@ -157,6 +153,7 @@ async fn exists(of: &Comparison<'_>, path: &FsPath) -> Result<bool, Error> {
 /// Collects the effects of the steps in their order.
 struct Effects<'a> {
     of: &'a Comparison<'a>,
+    linked: &'a Linked,
     is_exact: bool,
     list: Vec<Effect>,
     /// The step that is being described.
@@ -171,9 +168,15 @@ struct Effects<'a> {
 }
 
 impl<'a> Effects<'a> {
-    async fn collect(of: &'a Comparison<'a>, steps: &[Step], is_exact: bool) -> Result<Vec<Effect>, Error> {
+    async fn collect(
+        of: &'a Comparison<'a>,
+        steps: &[Step],
+        linked: &'a Linked,
+        is_exact: bool,
+    ) -> Result<Vec<Effect>, Error> {
         let mut effects = Self {
             of,
+            linked,
             is_exact,
             list: Vec::new(),
             step: ((0, 0), 0),
@@ -214,6 +217,7 @@ impl<'a> Effects<'a> {
             is_gain,
             weight,
             file: None,
+            refilled: None,
         }
     }
 
@@ -302,22 +306,29 @@ impl<'a> Effects<'a> {
             (None, Origin::Trash(_, None)) if self.is_linked(wanted) => existing(wanted),
             _ => linked_file(of, step).map_or(new, existing),
         };
-        let is_refilled = refills(of, step);
         if let Some(present) = step.present.as_deref() {
+            let (ino, before) = (present.entry.ino, present.entry.length);
+            let is_own = matches!(&step.origin, Origin::Trash(_, Some(original)) if original.ino == ino);
+            if (is_own || of.keeps_inode) && self.linked.get(&ino).is_some_and(|found| found.is_refilled) {
+                let change = if self.is_exact || length > before {
+                    length.abs_diff(before)
+                } else {
+                    0
+                };
+                let refill = Effect {
+                    file: self.is_exact.then_some(File::Existing(ino)),
+                    refilled: Some(ino),
+                    ..self.effect(path, length > before, [change, 0])
+                };
+                self.list.push(refill);
+                self.files.insert(path.clone(), existing(present));
+                return;
+            }
             let entries = [(path.clone(), present.clone())];
-            if is_refilled {
-                let loss = self.effect(path, false, [present.entry.length, 1]);
-                self.list.push(loss);
-                file = existing(present);
-            } else {
-                self.names(path, false, &entries, None);
-            }
+            self.names(path, false, &entries, None);
             self.leave_versions(path, &entries, !is_hidden(present) && is_hidden(wanted));
-            if of.keeps_inode {
-                self.further_versions(path, present.entry.length, links(present) - 1);
-            }
         }
-        let counts_once = self.is_exact && !is_refilled && of.client.is_upgraded();
+        let counts_once = self.is_exact && of.client.is_upgraded();
         let gain = Effect {
             file: counts_once.then_some(file.0),
             ..self.effect(path, true, [length, 1])
@@ -366,7 +377,7 @@ impl<'a> Effects<'a> {
         }
     }
 
-    /// Adds the versions that a new name or a new content at `path` leaves at the `others` of the file's names.
+    /// Adds the versions that a new name at `path` leaves at the `others` of the file's names.
     fn further_versions(&mut self, path: &FsPath, length: u64, others: u64) {
         if let Some((archive, false)) = self.archive_of(path) {
             self.gain(&archive, [length.saturating_mul(others), others]);
@@ -389,7 +400,7 @@ impl<'a> Effects<'a> {
 }
 
 /// Returns the quotas that `effects` may concern, after checking that their directories can be written.
-async fn quotas(of: &Comparison<'_>, steps: &[Step], effects: &[Effect]) -> Result<Vec<Quota>, Error> {
+async fn quotas(of: &Comparison<'_>, steps: &[Step], effects: &[Effect], linked: &Linked) -> Result<Vec<Quota>, Error> {
     let (root, parents) = (
         &FsPath::root(),
         BTreeSet::from_iter(effects.iter().map(|effect| effect.parent)),
@@ -414,12 +425,27 @@ async fn quotas(of: &Comparison<'_>, steps: &[Step], effects: &[Effect]) -> Resu
     }
     let mut quotas = Vec::new();
     for (path, (usage, covered)) in existing {
-        let directories = Some(covered);
-        quotas.extend((usage.limits.bytes.or(usage.limits.entries)).map(|_| Quota {
-            path,
-            usage,
-            directories,
-        }));
+        if usage.limits.bytes.or(usage.limits.entries).is_some() {
+            let found = known(of.stat(&path).await)?.flatten();
+            quotas.push(Quota {
+                path,
+                ino: found.map_or(Ino(0), |found| found.entry.ino),
+                usage,
+                directories: Some(covered),
+            });
+        }
+    }
+    let mut seen = BTreeSet::from_iter(quotas.iter().map(|quota| quota.ino));
+    for effect in effects {
+        if let Some(found) = effect.refilled.and_then(|file| linked.get(&file)) {
+            let others = found.quotas.iter().filter(|(ino, _)| seen.insert(**ino));
+            quotas.extend(others.map(|(ino, quota)| Quota {
+                path: effect.path.clone(),
+                ino: *ino,
+                usage: quota.usage,
+                directories: Some(BTreeSet::new()),
+            }));
+        }
     }
     // A directory leaves the trash with its quota, which then limits the entries that follow it.
     for step in steps.iter().filter(|step| step.brings_tree()) {
@@ -448,6 +474,7 @@ impl Quota {
         let (path, directories) = (path.clone(), None);
         Some(Self {
             path,
+            ino: directory.entry.ino,
             usage,
             directories,
         })
@@ -462,43 +489,24 @@ impl Quota {
         }
     }
 
-    /// Returns how many names the existing files of `effects` have in this quota now.
-    async fn count_names(&self, of: &Comparison<'_>, effects: &[Effect]) -> Result<BTreeMap<File, u64>, Error> {
-        let mut names = BTreeMap::new();
-        for effect in effects {
-            if let Some(file @ File::Existing(_)) = effect.file.filter(|_| self.covers(effect)) {
-                names.insert(file, 0);
-            }
-        }
-        let mut pending = Vec::new();
-        if !names.is_empty() && self.directories.is_some() && self.usage.limits.bytes.is_some() {
-            pending.extend(known(of.stat(&self.path).await)?.flatten().map(|top| top.entry.ino));
-        }
-        while let Some(directory) = pending.pop() {
-            for Metadata { entry, .. } in known(list(of, directory, false).await)?.unwrap_or_default() {
-                if entry.is_directory() {
-                    pending.push(entry.ino);
-                } else if let Some(count) = names.get_mut(&File::Existing(entry.ino)) {
-                    *count += 1;
-                }
-            }
-        }
-        Ok(names)
-    }
-
-    /// Refuses `effects` if this quota would. Without the `names` that the existing files have in it, it assumes the best about those.
-    fn replay(&self, of: &Comparison<'_>, effects: &[Effect], names: Option<BTreeMap<File, u64>>) -> Result<(), Error> {
-        let (hopes, mut names) = (names.is_none(), names.unwrap_or_default());
+    /// Refuses `effects` if this quota would.
+    fn replay(&self, of: &Comparison<'_>, effects: &[Effect], linked: &Linked) -> Result<(), Error> {
+        let own = |file: &Ino| linked.get(file)?.quotas.get(&self.ino);
+        let count = |file: &Ino| (File::Existing(*file), own(file).map_or(0, |quota| quota.names));
+        let mut names = BTreeMap::from_iter(linked.keys().map(count));
         let (mut growth, mut peak) = ([0_i128; 2], [None::<i128>; 2]);
         for concurrent in effects.chunk_by(|one, other| one.step.0 == other.step.0) {
             // The steps that grow may overtake the others of their turn.
             let mut highest = growth;
             for step in concurrent.chunk_by(|one, other| one.step == other.step) {
                 let mut change = [0_i128; 2];
-                for effect in step.iter().filter(|effect| self.covers(effect)) {
+                for effect in step
+                    .iter()
+                    .filter(|effect| effect.refilled.is_some() || self.covers(effect))
+                {
                     let moves_bytes = match effect.file {
                         None => true,
-                        Some(File::Existing(_)) if hopes => !effect.is_gain,
+                        Some(file) if effect.refilled.is_some() => names.get(&file).is_some_and(|count| *count > 0),
                         Some(file) => {
                             let count = names.entry(file).or_default();
                             let before = *count;
@@ -511,8 +519,12 @@ impl Quota {
                         }
                     };
                     let sign = if effect.is_gain { 1 } else { -1 };
-                    change[0] += sign * i128::from(moves_bytes) * i128::from(effect.weight[0]);
-                    change[1] += sign * i128::from(effect.weight[1]);
+                    let kept = effect
+                        .refilled
+                        .and_then(|file| own(&file))
+                        .map_or([0; 2], |quota| quota.kept);
+                    change[0] += sign * i128::from(moves_bytes) * i128::from(effect.weight[0]) + i128::from(kept[0]);
+                    change[1] += sign * i128::from(effect.weight[1]) + i128::from(kept[1]);
                 }
                 for (unit, change) in change.into_iter().enumerate() {
                     growth[unit] += change;
@@ -543,8 +555,10 @@ impl Quota {
             };
             let needed = peak + i128::from(taken[0]) + i128::from(taken[1]);
             if needed > i128::from(limit) {
+                let is_elsewhere = self.directories.as_ref().is_some_and(BTreeSet::is_empty);
+                let place = if is_elsewhere { "above a hard link of" } else { "of" };
                 let message = format!(
-                    "cannot restore {}: the quota of {} is {limit} {unit}, but it would have to be at least {needed}",
+                    "cannot restore {}: the quota {place} {} is {limit} {unit}, but it would have to be at least {needed}",
                     of.target, self.path
                 );
                 let help = match self.directories {

@@ -113,6 +113,7 @@ impl Master {
                 | Query::Snapshots { .. }
                 | Query::S3Keys { .. }
                 | Query::S3KeyNames { .. }
+                | Query::LinkQuotas { .. }
                 | Query::PublicLinks(_)
         );
         let read: Read = match query {
@@ -130,6 +131,10 @@ impl Master {
             }),
             Query::GrowthLeft { path, overwrites } => at_path("get the quota of", path, move |view, path| {
                 read::growth_left(view, path, overwrites).map(Response::GrowthLeft)
+            }),
+            Query::LinkQuotas { file, refill } => Box::new(move |view| {
+                let found = read::link_quotas(view, file, refill).map(Response::LinkQuotas);
+                found.map_err(|error| refused("cannot get the quotas of a file", error))
             }),
             Query::FormerDirectory { path, kept_in, at_ms } => at_path("find", path, move |view, path| {
                 read::former_directories::find(view, path, kept_in, at_ms)

@@ -29,6 +29,8 @@ struct Target {
     /// The inode of the file as a client that has it open names it.
     open: Option<Ino>,
     trash: TrashRef,
+    /// The inode of a live file.
+    live: Ino,
 }
 
 #[rustfmt::skip]
@@ -65,6 +67,7 @@ fn queries(target: &Target, session: SessionId) -> Vec<(Needs, Call)> {
         Read: Versions { path: directory(), keys: KeyQuery::default() },
         Read: Quota { path: directory() },
         Read: GrowthLeft { path: file(), overwrites: false },
+        Write: LinkQuotas { file: target.live, refill: None },
         Read: FormerDirectory { path: directory(), kept_in: KeptIn::Trash, at_ms: i64::MAX },
         Read: RemovedDirectories { path: directory(), at_ms: 0, after: None },
         Read: Snapshots { path: Some(directory()), after: None, limit: 9 },
@@ -95,7 +98,7 @@ fn queries(target: &Target, session: SessionId) -> Vec<(Needs, Call)> {
     }));
     let freshness = Freshness::Linearizable;
     all.into_iter().map(|(needs, query)| match query {
-        Query::Metadata(_) | Query::Trashed { .. } | Query::TrashBelow { .. } | Query::S3Keys { .. } | Query::S3KeyNames { .. } => (needs, Call::query(query, freshness)),
+        Query::Metadata(_) | Query::LinkQuotas { .. } | Query::Trashed { .. } | Query::TrashBelow { .. } | Query::S3Keys { .. } | Query::S3KeyNames { .. } => (needs, Call::query(query, freshness)),
         _ => (needs, Call::Query { query, freshness, fields: QueryFields::default().base(base) }),
     }).collect()
 }
@@ -270,8 +273,9 @@ async fn targets(operator: &mut Client) -> Vec<Target> {
     ] {
         operator.run(op).await.unwrap();
     }
+    let live = inos[0];
     let by_path = |base, directory: &str| Target {
-        base, file: format!("{directory}/f"), directory: directory.to_owned(), open: None,
+        base, file: format!("{directory}/f"), directory: directory.to_owned(), open: None, live,
         trash: TrashRef::Path(path(&format!("{directory}/gone"))),
     };
     let mut targets = Vec::from(["/t/a/d", "/home/link", "/t/a/d/.snapshot/s"].map(|at| by_path(None, at)));

@@ -28,7 +28,7 @@ fn query_rule(query: &Query) -> Rule {
         Is::Stat { .. } | Is::List { .. } | Is::Resolve { .. } | Is::Place { .. } | Is::Attributes { .. } | Is::Locate { .. }
         | Is::Keys { .. } | Is::Versions { .. } | Is::Quota { .. } | Is::Snapshots { .. } | Is::Trash { .. } | Is::Trashed { .. }
         | Is::CheckRight { .. } | Is::GrowthLeft { .. } | Is::FormerDirectory { .. } | Is::RemovedDirectories { .. }
-        | Is::TrashBelow { .. } | Is::LocateEach { .. } | Is::History { .. } => Rule::Paths,
+        | Is::TrashBelow { .. } | Is::LocateEach { .. } | Is::History { .. } | Is::LinkQuotas { .. } => Rule::Paths,
         Is::Metadata(query) => match query.read {
             MetadataRead::Stat | MetadataRead::Walk | MetadataRead::List { .. } | MetadataRead::ListStored { .. }
             | MetadataRead::Open { .. } | MetadataRead::Version { .. } | MetadataRead::ListTrashed { .. } => Rule::Paths,

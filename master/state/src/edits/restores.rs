@@ -1,7 +1,5 @@
 //! What a restore needs from the masters. The client plans it, and sends one conditional edit for each entry.
 
-use std::collections::BTreeSet;
-
 use gabion_protocol::access::Right;
 use gabion_protocol::access::hidden::HIDDEN_PREFIX;
 use gabion_protocol::ids::Ino;
@@ -11,15 +9,14 @@ use gabion_protocol::messages::master::{
     TrashOrigin, TrashRef,
 };
 use gabion_protocol::path::FsPath;
-use gabion_protocol::permissions::Guard;
 
 use crate::access::paths::Need;
 use crate::access::{granted_directories, inodes};
 use crate::features::policies;
 use crate::features::versions::{drafts, successors};
-use crate::files::changes;
+use crate::files::{changes, refills};
 use crate::history::slot::Slot;
-use crate::history::{self, absences, lookup, trail};
+use crate::history::{self, absences, lookup};
 use crate::namespace::snapshots::{self, Place, ResolvedEntry};
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::namespace::trashed_trees::Found;
@@ -98,7 +95,7 @@ fn place(
             discard(tx, found, (from, to))?;
             return Ok(heir);
         }
-        Some(taken) if replace && is_linked_content(tx, found, taken.ino, parent)? => {
+        Some(taken) if replace && refills::is_possible(tx.rows(), taken.ino, (ino, parent))? => {
             changes::refill(tx, taken.ino, ino)?;
             // The edit names only what must differ from the entry of the trash.
             names::set_mode_and_time(tx, taken.ino, Some(inode.mode), None)?;
@@ -125,64 +122,13 @@ fn place(
     Ok(ino)
 }
 
-/// Returns whether `found` is the former content of `file`, which must keep its inode because it has several names. It is
-/// restored in the directory `parent`.
-fn is_linked_content(tx: &Tx<'_>, found: &Found, file: Ino, parent: Ino) -> Result<bool, RowsError> {
-    let (present, former) = (tx.require(&InodeKey(file))?, tx.require(&InodeKey(found.ino))?);
-    let replicas = |inode: &Inode| inode.file().map(|content| content.replicas);
-    Ok(found.removal.is_content_of(file)
-        && present.has_several_names()
-        && replicas(&present) == replicas(&former)
-        && !has_spread(tx, &present, (&former, found.removal.revision()), Some(parent))?)
-}
-
-/// Returns whether a name of `file` may have other readers than its `former` content had at `revision`. That holds if the name is in a
-/// directory where the file had none, other than `home`, or in one that has opened since.
-fn has_spread(
-    tx: &Tx<'_>,
-    file: &Inode,
-    (former, revision): (&Inode, u64),
-    home: Option<Ino>,
-) -> Result<bool, RowsError> {
-    let mut known = BTreeSet::from_iter(home);
-    for name in file.names() {
-        let dentry = tx.get(&DentryKey::new(name.ino, &name.name))?;
-        known.extend(dentry.filter(|dentry| dentry.since.0 <= revision).map(|_| name.ino));
-    }
-    for directory in BTreeSet::from_iter(file.names().map(|name| name.ino)) {
-        if !known.contains(&directory) || may_have_opened(tx, directory, former, revision)? {
-            return Ok(true);
-        }
-    }
-    Ok(false)
-}
-
-/// Returns whether `directory` or one above it has changed or moved since `revision`, and they lack a guard that `former` had then.
-fn may_have_opened(tx: &Tx<'_>, directory: Ino, former: &Inode, revision: u64) -> Result<bool, RowsError> {
-    let mut has_changed = false;
-    for ino in lookup::above(tx.rows(), directory)?.into_iter().chain([directory]) {
-        has_changed |= tx.require(&InodeKey(ino))?.since.0 >= revision;
-    }
-    let now = trail::closed_from(tx.rows(), directory, None)?.unwrap_or_default();
-    let is_kept = |then: &Guard| {
-        now.iter()
-            .any(|(_, now)| now.owner == then.owner && !now.permissions().admits_more_than(&then.permissions()))
-    };
-    let closed = former.last_place().and_then(|last| last.closed.as_ref());
-    Ok(has_changed && closed.is_none_or(|closed| closed.iter().any(|(_, then)| !is_kept(then))))
-}
-
 /// Returns the file `found` and its old version, if `edit` asks to put that back into it, and this is possible.
 pub(super) fn own_version(tx: &Tx<'_>, edit: &Edit, found: Option<Ino>) -> Result<Option<(Ino, Ino)>, ApplyError> {
     if let (EditAction::Compose { sources }, Some(file)) = (&edit.action, found)
         && edit.options.attributes.changes.contains(&AttributeChange::KeepInode)
         && let [source] = &sources[..]
         && let ResolvedEntry::Entry(Place { ino, inode, at: None, .. }) = snapshots::resolve(tx.rows(), source, FinalSymlink::Keep)?
-        && inode.trail.as_ref().and_then(|trail| trail.copied).is_some_and(|(original, _)| original == file)
-        && let Some(live) = tx.get(&InodeKey(file))?
-        && let (Some(old), Some(present)) = (inode.file(), live.file())
-        && old.replicas == present.replicas
-        && !has_spread(tx, &live, (&inode, inode.parent.since.0), None)?
+        && refills::is_possible(tx.rows(), file, (ino, inode.parent.ino))?
         // While versioning is suspended, the write could displace its own source.
         && Slot::of(tx.rows(), source)?.is_some_and(|slot| !slot.settings.is_suspended)
     {

@@ -8,6 +8,7 @@
 //! | `chunk_pools` | chunks that are allocated in advance for small files |
 //! | `holes` | ranges that read as zeros and have no chunk |
 //! | `changes`, `ranges` | append, overwrite and truncate; many ranges in one command |
+//! | `refills` | whether a restore puts a former content back into its file |
 //! | `write_leases` | the permission to be the only writer of a file |
 //! | `file_copies` | copying files by reference |
 //! | [`compaction`] | replacing many small chunks with one large chunk |
@@ -22,6 +23,7 @@ pub(super) mod file_copies;
 pub(super) mod holes;
 pub(crate) mod new_files;
 pub(super) mod ranges;
+pub(crate) mod refills;
 pub(crate) mod replicas;
 pub(super) mod resumable;
 pub mod tree_copies;

@@ -217,6 +217,22 @@ pub(super) fn bytes_left(rows: &dyn Rows, way: &[Ino]) -> Result<Option<u64>, Ro
     Ok(left)
 }
 
+/// Returns how many names of the file `ino` each directory contains. A directory stands for one file in it.
+pub(crate) fn names_below(rows: &dyn Rows, ino: Ino) -> Result<BTreeMap<Ino, u64>, RowsError> {
+    let directories = match key::get(rows, &InodeKey(ino))? {
+        Some(inode) if inode.is_directory() => vec![ino],
+        Some(inode) => Vec::from_iter(inode.names().map(|name| name.ino)),
+        None => Vec::new(),
+    };
+    let mut counts = BTreeMap::<Ino, u64>::new();
+    for directory in directories {
+        for above in way_up(rows, directory)?.unwrap_or_default() {
+            *counts.entry(above).or_default() += 1;
+        }
+    }
+    Ok(counts)
+}
+
 /// Returns by how many bytes the file at `path` may grow, or a file in it if `path` is a directory. Before the upgrade, a file
 /// counts once for each of its names.
 pub(crate) fn growth_left(rows: &dyn Rows, path: &FsPath) -> Result<u64, ApplyError> {
@@ -228,18 +244,8 @@ pub(crate) fn growth_left(rows: &dyn Rows, path: &FsPath) -> Result<u64, ApplyEr
     if in_use(rows)?.quotas == 0 {
         return Ok(u64::MAX);
     }
-    let directories = match found.directory {
-        true => vec![found.ino],
-        false => Vec::from_iter(key::require(rows, &InodeKey(found.ino))?.names().map(|name| name.ino)),
-    };
-    let mut names_below = BTreeMap::<Ino, u64>::new();
-    for directory in directories {
-        for above in way_up(rows, directory)?.unwrap_or_default() {
-            *names_below.entry(above).or_default() += 1;
-        }
-    }
     let (mut least, is_upgraded) = (u64::MAX, lookup::is_upgraded(rows)?);
-    for (directory, names) in names_below {
+    for (directory, names) in names_below(rows, found.ino)? {
         if let Some(left) = bytes_left(rows, &[directory])?.filter(|left| *left < u64::MAX) {
             least = least.min(if is_upgraded { left } else { left / names });
         }

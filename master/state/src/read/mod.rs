@@ -47,6 +47,7 @@ pub use crate::chunks::chunk_lookup::{
 pub use crate::history::lookup::{above, cluster, entry, entry_at, is_upgraded, level, now, path_of, upload};
 pub use crate::namespace::snapshots::Place;
 pub use about_snapshots::snapshots;
+pub use forecast::link_quotas;
 pub use handles::{Opened, absolute, handle_of, inode, open, own_upload, stat_inode};
 
 /// Returns whether the command `request` has run and its reply is still stored.

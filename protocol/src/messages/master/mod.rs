@@ -77,7 +77,7 @@ pub use files::namespace::{
 pub use files::posix::{
     Allocation, DeviceNumber, Mutated, Mutation, MutationTimes, PosixStat, SharedRange, SpecialFile, without_privileges,
 };
-pub use files::quota::{QuotaChange, QuotaLimits, QuotaReport, QuotaUse, SizeHint};
+pub use files::quota::{LinkQuota, LinkQuotas, QuotaChange, QuotaLimits, QuotaReport, QuotaUse, SizeHint};
 pub use files::record::{AppendBatch, AppendCommand, RecordPosition, SignedAppend};
 pub use files::replica::Replica;
 pub use files::schedules::{Period, ScheduleInfo, ScheduleRule, scheduled_name};

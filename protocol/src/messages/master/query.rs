@@ -231,4 +231,12 @@ pub enum Query {
         /// The name after which the page begins.
         after: String,
     },
+    /// Reads the quotas that contain the names of a file, which the key must be allowed to write. It needs feature level 6. Answer:
+    /// `Response::LinkQuotas`.
+    LinkQuotas {
+        /// The file.
+        file: crate::ids::Ino,
+        /// A former content of it from the trash or from its versions, and the directory in which that is to be restored.
+        refill: Option<(crate::ids::Ino, crate::ids::Ino)>,
+    },
 }

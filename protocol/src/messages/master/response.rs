@@ -465,6 +465,8 @@ pub enum Response {
     },
     /// A page of the names of S3 keys, in ascending order. It is empty after the last one.
     S3KeyNames(Vec<String>),
+    /// The quotas that contain the names of a file.
+    LinkQuotas(super::LinkQuotas),
 }
 
 /// A master's answer with its optional fields **[format]**.

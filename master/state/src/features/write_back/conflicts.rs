@@ -113,7 +113,7 @@ pub fn reads_files(query: &Query) -> bool {
         Is::Stat { .. } | Is::List { .. } | Is::Resolve { .. } | Is::Place { .. } | Is::Attributes { .. } | Is::Locate { .. }
         | Is::Keys { .. } | Is::Versions { .. } | Is::Quota { .. } | Is::GrowthLeft { .. } | Is::CheckRight { .. }
         | Is::LocateEach { .. } | Is::Metadata(_) | Is::FormerDirectory { .. } | Is::RemovedDirectories { .. } => true,
-        Is::History { .. } => true,
+        Is::History { .. } | Is::LinkQuotas { .. } => true,
         // The console reads the file itself afterwards.
         Is::PublicLinks(_) => false,
         Is::Mirror(_) | Is::AboutSnapshots(SnapshotQuery::Displaced) => false,

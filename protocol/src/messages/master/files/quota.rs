@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::ids::Ino;
 use crate::path::FsPath;
 
 /// The limits of a quota. The directory itself does not count.
@@ -76,6 +77,26 @@ impl QuotaUse {
         let taken = self.entries.saturating_add(self.reserved_entries);
         self.limits.entries.map(|limit| limit.saturating_sub(taken))
     }
+}
+
+/// All quotas that contain a name of a file.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkQuotas {
+    /// Whether the former content that the query names would go back into the file. Otherwise it becomes a separate one.
+    pub is_refilled: bool,
+    /// The quotas by their directories.
+    pub quotas: std::collections::BTreeMap<Ino, LinkQuota>,
+}
+
+/// One of [`LinkQuotas`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkQuota {
+    /// Its limits and its use. The depth is 0.
+    pub usage: QuotaUse,
+    /// How many names the file has in it.
+    pub names: u64,
+    /// The bytes and the entries that it gains if the file is refilled, because versions keep the present content.
+    pub kept: [u64; 2],
 }
 
 /// All quotas that limit what is written into a directory.
