@@ -292,6 +292,9 @@ fn the_trash_undoes_the_same_removals_in_a_versioned_tree() {
         r#"rm $d/docs/a; mv $d/docs $d/new; quiet trash restore -r $top --at $at; [ -e $d/new/a ]; [ ! -e $d/docs ]"#,
         r#"rm -r $d/docs/old; mv $d/docs $d/new; quiet trash restore -r $top; [ ! -e $d/docs ]
         mv $d/new $d/docs; [ "$(state $top)" = "$was" ]"#,
+        r#"echo bad > $d/docs/b; mv $d/docs $d/new; gabion trash restore -r --force $top/new; [ $(cat $d/new/b) = docs/b ]"#,
+        // A symlink has replaced a file.
+        r#"ln -s top $d/link; mv $d/link $d/docs/b; gabion trash restore -r --force $top; [ "$(state $top)" = "$was" ]"#,
         // Each run undoes one more operation, and a symlink at the former path hides nothing.
         r#"rm $d/docs/a; rm $d/docs/old/c; mv $d/docs $d/new; ln -s new $d/docs
         gabion trash restore -r $top/new; [ -e $d/new/old/c ]; [ ! -e $d/new/a ]; echo newer > $d/new/old/c

@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_protocol::access::Reach;
-use gabion_protocol::access::hidden::{MARKER_DIRECTORY_TIME, MARKER_OPERATION, VERSION_DIRECTORY};
+use gabion_protocol::access::hidden::{MARKER_DIRECTORY_TIME, MARKER_OPERATION, VERSION_DIRECTORY, VERSION_ORIGINAL};
 use gabion_protocol::messages::decode;
 use gabion_protocol::messages::master::{FileTime, HistoryPart};
 
@@ -28,7 +28,11 @@ struct Place {
 
 impl Place {
     fn own<'a>(&self, versions: &'a [Metadata]) -> &'a [Metadata] {
-        let is_later = |version: &&Metadata| self.until.is_some_and(|until| changed(version) > until);
+        // The marker that the rename itself has left is no removal.
+        let is_later = |version: &&Metadata| {
+            self.until
+                .is_some_and(|until| changed(version) + u64::from(is_marker(version)) > until)
+        };
         &versions[versions.iter().take_while(is_later).count()..]
     }
 }
@@ -46,9 +50,19 @@ fn number(version: &Metadata, attribute: &str) -> Option<u64> {
     Some(u64::from_be_bytes(version.attribute(attribute)?.try_into().ok()?))
 }
 
+/// Returns whether `later` is a delete marker that the file has really left. One that only hides from S3 that a symlink or special file
+/// has replaced it names no operation, and follows no copy as that of a rename does.
+fn is_departure([later, earlier]: &[Metadata; 2]) -> bool {
+    let is_cover = later.attribute(MARKER_OPERATION).is_none()
+        && earlier.attribute(MARKER_OPERATION).is_some()
+        && earlier.attribute(VERSION_ORIGINAL).is_none()
+        && changed(later) == changed(earlier);
+    is_marker(later) && !is_cover
+}
+
 /// Returns the operation that has removed or replaced the `earlier` one of two neighbouring versions.
-fn operation([later, earlier]: &[Metadata; 2]) -> Option<u64> {
-    number(if is_marker(later) { later } else { earlier }, MARKER_OPERATION)
+fn operation(change @ [later, earlier]: &[Metadata; 2]) -> Option<u64> {
+    number(if is_departure(change) { later } else { earlier }, MARKER_OPERATION)
 }
 
 /// Returns the last removal or replacement among a file's `versions`, and the version from before it. With `whole`, that is the one from
@@ -72,7 +86,7 @@ fn last_change(versions: &[Metadata], whole: bool) -> Option<(&[Metadata; 2], &M
 fn first_removal(versions: &[Metadata], at_ms: i64) -> Option<&[Metadata; 2]> {
     versions.array_windows().rfind(|change @ [later, earlier]| {
         let is_rename = operation(change).is_none() && earlier.attribute(MARKER_OPERATION).is_some();
-        is_marker(later) && !is_marker(earlier) && !is_rename && existed_since_ms(later) >= at_ms
+        is_departure(change) && !is_marker(earlier) && !is_rename && existed_since_ms(later) >= at_ms
     })
 }
 
@@ -199,7 +213,7 @@ impl Comparison<'_> {
                     }
                 }
                 let bytes = |found: &Metadata| (found.entry.length, found.entry.crc);
-                let is_recreated = is_marker(&change[0]) && !is_old(&versions[0]);
+                let is_recreated = is_departure(change) && !is_old(&versions[0]);
                 let is_taken = is_recreated && operation(change).is_some() && bytes(&versions[0]) != bytes(before);
                 let is_taken = is_taken && !force && which != Removals::All;
                 let version = match which {
