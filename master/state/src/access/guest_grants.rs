@@ -1,6 +1,6 @@
 //! Decides which grants of a guest count. This runs for each of its requests, so it only walks the paths of those grants.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use gabion_protocol::access::{DirectoryGrant, Right, history_of};
 use gabion_protocol::ids::Ino;
@@ -130,14 +130,12 @@ pub(crate) fn effective(
     Ok(found)
 }
 
-/// Returns the S3 keys of other sites by the people who own them. Those need no grant, so no other row may name them.
-pub(crate) fn s3_owners(rows: &dyn Rows) -> Result<BTreeMap<Identity, Vec<TakenKey>>, RowsError> {
-    let mut found = BTreeMap::<_, Vec<_>>::new();
-    for (row, taken) in key::scan_prefix::<TakenKey>(rows, TakenKey::ALL, usize::MAX)? {
-        if let Some(Item::OwnedS3Key { owner, .. }) = taken.item {
-            for person in owner.people() {
-                found.entry(person).or_default().push(row.clone());
-            }
+/// Returns the owners of the other sites' S3 keys. They need no grant, so no other row may name them.
+pub(crate) fn s3_owners(rows: &dyn Rows) -> Result<BTreeSet<Identity>, RowsError> {
+    let mut found = BTreeSet::new();
+    for (_, taken) in key::scan_prefix::<TakenKey>(rows, TakenKey::ALL, usize::MAX)? {
+        if let Some(Item::OwnedS3Key { people, .. }) = taken.item {
+            found.extend(people.into_keys());
         }
     }
     Ok(found)

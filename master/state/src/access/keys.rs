@@ -108,7 +108,7 @@ pub fn namesakes(rows: &dyn Rows, holder: &Identity) -> Result<Vec<Identity>, Ro
     if is_upgraded {
         let is_namesake =
             |owner: &Identity| owner.role == role && guest_home(&owner.id).is_some_and(|(at_home, _)| at_home == *name);
-        found.extend(guest_grants::s3_owners(rows)?.into_keys().filter(is_namesake));
+        found.extend(guest_grants::s3_owners(rows)?.into_iter().filter(is_namesake));
         if role == Role::Client {
             for name in [issuer, name.as_str()] {
                 found.extend(guest_grants::dormant_namesakes(rows, holder, name)?);

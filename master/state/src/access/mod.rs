@@ -26,6 +26,7 @@
 //! | `guest_grants` | which grants of another site's key count |
 //! | `s3_buckets` | which settings and keys are valid for an S3 bucket |
 //! | `s3_keys` | which S3 keys are valid at a gateway's root, and who may read them |
+//! | `tenures` | which holder of a name a credential belongs to |
 //!
 //! Invariants: a confined key changes nothing outside its `write` grants, except the totals of the directories above them; and
 //! its answers, including errors, do not depend on names, attributes or checksums that it may not read.
@@ -45,4 +46,5 @@ pub mod requests;
 pub mod room;
 pub(crate) mod s3_buckets;
 pub(crate) mod s3_keys;
+pub(crate) mod tenures;
 pub(super) mod uses;

@@ -8,7 +8,7 @@ use gabion_protocol::messages::master::{Credential, CredentialKind, S3Owner};
 use gabion_protocol::path::FsPath;
 
 use super::keys;
-use super::owners::{self, Behind};
+use super::owners::{self, Fate};
 use crate::store::key::{self, AccountPinKey, Key as _, S3RootKey, TakenKey};
 use crate::store::rows::{Rows, RowsError};
 
@@ -56,13 +56,9 @@ pub(crate) fn default_owner(rows: &dyn Rows, name: &str, sender: &Identity) -> R
         return Ok(S3Owner::Person(creator));
     }
     // A joint key of another gateway does not show that there is such a person.
-    let is_made_up = owners::all_s3_keys(rows)?.iter().any(|(row, stored)| {
-        row.name == name
-            && matches!(
-                stored.key.owner,
-                Some(S3Owner::Joint { .. } | S3Owner::JointAtBothSites(_))
-            )
-    });
+    let is_made_up = owners::all_s3_keys(rows)?
+        .iter()
+        .any(|(row, stored)| row.name == name && matches!(stored.key.owner, Some(S3Owner::Joint { .. })));
     let is_for_namesake = sender.role == Role::Operator || !is_made_up && !holders(rows, name)?.is_empty();
     Ok(if is_for_namesake {
         S3Owner::Person(namesake)
@@ -78,11 +74,11 @@ pub(crate) fn default_owner(rows: &dyn Rows, name: &str, sender: &Identity) -> R
 pub fn credentials(rows: &dyn Rows) -> Result<Vec<Credential>, RowsError> {
     let mut found = Vec::new();
     for (row, stored) in owners::all_s3_keys(rows)? {
-        let people = match owners::behind(rows, row.root, stored.key.owner.as_ref())? {
-            Behind::People(people) => people,
-            Behind::Nobody(top) => vec![owners::client(top.as_ref().unwrap_or(&row.name))],
-            Behind::Removed => continue,
+        let Some((name, top)) = owners::top(rows, row.root, &row.name, &stored)? else {
+            continue;
         };
+        let mut people = BTreeSet::from_iter(top.people.into_keys());
+        people.extend(top.key.owner.is_none().then(|| owners::client(&name)));
         let root = key::get(rows, &S3RootKey(row.root))?.map(|root| root.path);
         let parent = stored.key.owner.as_ref().and_then(parent_of);
         for owner in people {
@@ -105,20 +101,21 @@ pub fn credentials(rows: &dyn Rows) -> Result<Vec<Credential>, RowsError> {
     Ok(found)
 }
 
-/// Returns the S3 keys that mirrors have taken over, and whose owners are valid.
+/// Returns the S3 keys that mirrors have taken over, and that have not ended.
 fn guest_s3_keys(rows: &dyn Rows) -> Result<Vec<Credential>, RowsError> {
     let mut owned = BTreeMap::new();
     for (row, taken) in key::scan_prefix::<TakenKey>(rows, TakenKey::ALL, usize::MAX)? {
-        if let Some(Item::OwnedS3Key { owner, .. }) = taken.item.filter(|_| !taken.is_withdrawn) {
-            owned.insert((row.root, row.tag, row.name), owner);
+        if let Some(Item::OwnedS3Key { owner, people, .. }) = taken.item.filter(|_| !taken.is_withdrawn) {
+            owned.insert((row.root, row.tag, row.name), (owner, people));
         }
     }
     let mut found = Vec::new();
-    for ((root, tag, name), owner) in &owned {
-        let top = parent_of(owner).map_or(Some(owner), |parent| owned.get(&(*root, *tag, parent)));
-        let people = top.map(S3Owner::people).unwrap_or_default();
-        if owners::first_invalid(rows, people.clone())?.is_none() {
-            for person in people {
+    for ((root, tag, name), own @ (owner, _)) in &owned {
+        let top = parent_of(owner).map_or(Some(own), |parent| owned.get(&(*root, *tag, parent)));
+        if let Some((_, people)) = top
+            && owners::fate(rows, people)? != Fate::Ended
+        {
+            for person in people.keys().cloned() {
                 found.push(s3_key(name.clone(), person, parent_of(owner), None));
             }
         }
@@ -128,7 +125,7 @@ fn guest_s3_keys(rows: &dyn Rows) -> Result<Vec<Credential>, RowsError> {
 
 fn parent_of(owner: &S3Owner) -> Option<String> {
     match owner {
-        S3Owner::Person(_) | S3Owner::Joint { .. } | S3Owner::JointAtBothSites(_) => None,
+        S3Owner::Person(_) | S3Owner::Joint { .. } => None,
         S3Owner::Key { name, .. } => Some(name.clone()),
     }
 }

@@ -48,13 +48,14 @@ pub(crate) fn apply(tx: &mut Tx<'_>, by: &Identity, change: &KeyChange, event: &
         }
         if is_revocation {
             holders::end_all(tx, |mount| mount.key == holder)?;
-            owners::end_credentials(tx, &holder)?;
-            owners::withdraw_guest_keys(tx, &holder)?;
         }
         if new != old {
             policy.confined_keys += u64::from(old.grants.is_none() && new.grants.is_some());
             granted_directories::store(tx, &holder, new.clone())?;
             has_changed = true;
+        }
+        if is_revocation {
+            owners::end_credentials(tx, &holder)?;
         }
     }
     match change {
@@ -68,10 +69,6 @@ pub(crate) fn apply(tx: &mut Tx<'_>, by: &Identity, change: &KeyChange, event: &
     }
     policy.version = tx.moment().0;
     tx.put(&AccessPolicyKey, &policy);
-    // The people whom a revoked key has signed in end with it.
-    if is_revocation {
-        owners::sweep(tx)?;
-    }
     events::record(tx, event, &HealthChange::Nothing)
 }
 

@@ -10,7 +10,7 @@ use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::PROVIDER_ACCOUNT_BYTES_MAX;
 use gabion_protocol::messages::master::{PinState, ProviderAccount, Verdict};
 
-use crate::access::{delegates, keys, owners};
+use crate::access::{delegates, keys, owners, tenures};
 use crate::cluster::events::{self, HealthChange};
 use crate::store::key::{AccountPin, AccountPinKey, MembershipKey};
 use crate::store::reply::{Outcome, Refusal};
@@ -23,10 +23,16 @@ use crate::store::tx::{ApplyError, Tx, at_most};
 /// [`RowsError`] if the store fails or a row is damaged.
 pub fn state(rows: &dyn Rows, person: &Identity) -> Result<PinState, RowsError> {
     Ok(PinState {
-        since: delegates::pin(rows, person)?.map_or(0, |pin| pin.since),
+        since: since(rows, person)?,
         account: account_of(rows, person)?,
         is_ended: keys::standing(rows, person)? == keys::Standing::Revoked,
     })
+}
+
+/// Returns the revision before which the sessions and links of `person` have ended.
+pub(crate) fn since(rows: &dyn Rows, person: &Identity) -> Result<u64, RowsError> {
+    let pinned = delegates::pin(rows, person)?.map_or(0, |pin| pin.since);
+    Ok(pinned.max(tenures::stored(rows, person)?.since))
 }
 
 /// Returns the account that has the name of `person`. Until it is pinned at their console, the other consoles decide. If those
@@ -122,12 +128,8 @@ pub(crate) fn assign(
     if keys::restriction(tx.rows(), by)?.is_revoked {
         return Err(Refusal::KeyRevoked { key: by.clone() }.into());
     }
-    let ended = move_to(tx, person, account)?;
-    if ended.is_empty() {
+    if !move_to(tx, person, account, Mover::Operator)? {
         return Ok(Outcome::Done);
-    }
-    for owner in &ended {
-        owners::withdraw_guest_keys(tx, owner)?;
     }
     events::record(tx, event, &HealthChange::Nothing)
 }
@@ -147,31 +149,43 @@ pub fn replaced(
     Ok(pins)
 }
 
-/// Gives the name of `person` to `account`, and returns the owners whose S3 keys end with that. There are none if nothing changes.
+/// Who has given a name to another account.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mover {
+    /// An operator of this site.
+    Operator,
+    /// The other site of a mirror, whose endings have arrived. Repeating one would end the keys that the new account has got there.
+    OtherSite,
+}
+
+/// Gives the name of `person` to `account`, and returns whether that is a change.
 pub(crate) fn move_to(
     tx: &mut Tx<'_>,
     person: &Identity,
     account: &ProviderAccount,
-) -> Result<BTreeSet<Identity>, ApplyError> {
+    mover: Mover,
+) -> Result<bool, ApplyError> {
     let former = replaced(tx.rows(), person, account)?;
-    // The keys that wait for the former account must not resume for the new one.
-    let mut ended = match former.iter().any(|(_, pin)| pin.is_refused) {
-        true => owners::same_person(tx.rows(), person)?,
-        false => BTreeSet::new(),
-    };
-    let mut users = Vec::from_iter(former.into_iter().map(|(user, _)| user));
+    let mut users = Vec::from_iter(former.iter().map(|(user, pin)| (user.clone(), pin.since)));
     if delegates::pin(tx.rows(), person)?.is_none() {
-        users.push(person.clone());
+        users.push((person.clone(), 0));
     }
-    ended.extend(users.iter().cloned());
-    for owner in &ended {
-        owners::end_credentials(tx, owner)?;
+    // The keys that wait for the former account must not resume for the new one. The home of a guest judges its own refusals.
+    let refusals = former.iter().filter(|(_, pin)| {
+        pin.is_refused && (mover == Mover::Operator || !matches!(pin.at_home, Some((_, Verdict::Refused, _))))
+    });
+    let whole = refusals.map(|(_, pin)| (tenures::whole(person), pin.since));
+    for (holder, since) in whole.chain(users.clone()) {
+        if mover == Mover::Operator || tenures::stored(tx.rows(), &holder)?.since <= since {
+            tenures::end(tx, &holder)?;
+        }
     }
-    for user in &users {
+    for (user, _) in &users {
         let since = end_sessions(tx, user)?;
         store(tx, user, account, since, false)?;
     }
-    Ok(ended)
+    owners::sweep(tx)?;
+    Ok(!users.is_empty())
 }
 
 /// Forgets the groups of `person`, and returns the new value of [`AccountPin::since`].

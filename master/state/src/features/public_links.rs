@@ -14,6 +14,7 @@ use gabion_protocol::messages::master::{AuditAction, Edit, EditAction, PublicLin
 use gabion_protocol::path::FsPath;
 use gabion_protocol::permissions::{Account, Permissions, SEARCH};
 
+use super::name_pins;
 use crate::access::keys::{self, Standing};
 use crate::access::paths::Need;
 use crate::history::lookup;
@@ -23,7 +24,7 @@ use crate::namespace::{audit, entries, permissions};
 use crate::store::client_command::ClientCommand;
 use crate::store::key::{
     self, AccessPolicyKey, AccountPinKey, AttributesKey, Deadline, DentryKey, Inode, InodeKey, Key, KeyOnly,
-    MembershipKey, OwnedLinkKey, PassingLinkKey, PublicLinkKey, Revision, StoredLink,
+    MembershipKey, OwnedLinkKey, PassingLinkKey, PublicLinkKey, Revision, StoredLink, TenureKey,
 };
 use crate::store::refusal::{Refusal, SharedTable};
 use crate::store::reply::Outcome;
@@ -256,11 +257,12 @@ fn changed<K: Key>(tx: &Tx<'_>) -> impl Iterator<Item = K> {
 
 /// Ends the links whose owners have lost their right through the current command. It reads no row unless that has changed a right.
 pub(crate) fn follow_rights(tx: &mut Tx<'_>) -> Result<(), RowsError> {
-    for row in Vec::from_iter(changed::<AccountPinKey>(tx)) {
-        let since = |rows: &dyn Rows| key::get(rows, &row).map(|pin| pin.map_or(0, |pin| pin.since));
+    let mut people = BTreeSet::from_iter(changed::<AccountPinKey>(tx).map(|row| row.0));
+    people.extend(changed::<TenureKey>(tx).map(|row| row.0).filter(Identity::is_delegate));
+    for person in people {
         // The provider has refused the person, or another account has taken the name.
-        if since(tx.rows())? != since(tx.base())? {
-            end_all(tx, &row.0)?;
+        if name_pins::since(tx.rows(), &person)? != name_pins::since(tx.base(), &person)? {
+            end_all(tx, &person)?;
         }
     }
     let mut affected = Vec::new();

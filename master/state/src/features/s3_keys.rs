@@ -10,16 +10,16 @@ use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::{ATTRIBUTES_BYTES_MAX, NAME_BYTES_MAX};
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{
-    ListedS3Key, S3KeyChange, S3KeyPage, S3Owner, S3RootState, S3Scope, StoredS3Key,
+    ListedS3Key, S3KeyChange, S3KeyPage, S3Owner, S3RootState, S3Scope, StoredS3Key, Tenure, Tenures,
 };
 use gabion_protocol::path::FsPath;
 
 use super::mirrors::takeover::{self, s3_keys::PAGE_KEYS_MAX};
 use super::{mirror_guard, s3_buckets};
 use crate::access;
-use crate::access::owners::{self, Behind};
-use crate::access::people;
+use crate::access::owners::{self, Fate};
 use crate::access::s3_keys::{self, DEFAULT_ROOT, OwnKeys};
+use crate::access::{people, tenures};
 use crate::cluster::events;
 use crate::history::lookup;
 use crate::migrate::s3_keys::make_void;
@@ -81,11 +81,11 @@ pub fn page(rows: &dyn Rows, asker: &Identity, root: &FsPath, after: &str) -> Re
             found.insert(guest.name.clone(), ListedS3Key::Guest(guest, owner));
         }
         for (name, stored) in own.list(rows, after, usize::MAX)? {
-            if owners::is_suspended(rows, directory, &name, stored.key.owner.as_ref())? {
-                found.insert(name.clone(), ListedS3Key::Suspended(name, stored));
-            } else if owners::works(rows, directory, stored.key.owner.as_ref())? {
-                found.insert(name.clone(), ListedS3Key::Own(name, stored));
-            }
+            match owners::fate_of(rows, directory, &name, &stored)? {
+                Fate::Works => found.insert(name.clone(), ListedS3Key::Own(name, stored)),
+                Fate::Waits => found.insert(name.clone(), ListedS3Key::Suspended(name, stored)),
+                Fate::Ended => None,
+            };
         }
         state = match own {
             OwnKeys::Rows { path, .. } if path == *root => S3RootState::Settled,
@@ -157,7 +157,7 @@ pub(crate) fn change(
                 return Err(UNEXPECTED.into());
             }
             let mut key = key.clone();
-            let owner = match (key.owner, &old) {
+            key.owner = match (key.owner, &old) {
                 (None, Some(old)) => old.key.owner.clone(),
                 (None, None) => {
                     let sender = tx.command.sender().ok_or(Refusal::SenderUnknown)?;
@@ -165,30 +165,33 @@ pub(crate) fn change(
                 }
                 (named, _) => named,
             };
-            key.owner = owner
-                .map(|owner| takeover::s3_keys::share_owner(tx.rows(), root, &key.scope, owner))
-                .transpose()?;
+            let has_new_owner = old.as_ref().is_none_or(|old| old.key.owner != key.owner);
+            let people = match &old {
+                Some(old) if !has_new_owner => old.people.clone(),
+                _ => tenures::of_all(tx.rows(), key.owner.iter().flat_map(S3Owner::people).collect())?,
+            };
             // Bucket policies compare these numbers with those of keys that were files.
             let number = match &old {
                 Some(old) => old.number,
                 None => tx.next_ino()?.0,
             };
-            let (owner, scope, revision) = (key.owner.clone(), key.scope.clone(), tx.moment().0);
-            tx.put(&row, &StoredS3Key { key, number, revision });
+            let revision = tx.moment().0;
+            let mut stored = StoredS3Key {
+                key,
+                number,
+                revision,
+                people,
+            };
+            takeover::s3_keys::add_guests(tx.rows(), root, name, &mut stored)?;
+            tx.put(&row, &stored);
             s3_keys::remember(tx, root, name)?;
-            if let S3Scope::Bucket(bucket) = scope {
-                s3_buckets::bind_new_keys(tx, directory, &bucket)?;
+            if let S3Scope::Bucket(bucket) = &stored.key.scope {
+                s3_buckets::bind_new_keys(tx, directory, bucket)?;
             }
+            let (_, top) = owners::top(tx.rows(), directory, name, &stored)?.ok_or(UNEXPECTED)?;
             // A suspended key can still be changed.
-            let has_new_owner = old.as_ref().is_none_or(|old| old.key.owner != owner);
-            match owners::behind(tx.rows(), directory, owner.as_ref())? {
-                Behind::People(all) if has_new_owner => {
-                    if let Some(owner) = owners::first_invalid(tx.rows(), all)? {
-                        return Err(Refusal::OwnerRevoked { owner }.into());
-                    }
-                }
-                Behind::Removed => return Err(UNEXPECTED.into()),
-                Behind::People(_) | Behind::Nobody(_) => {}
+            if has_new_owner && let Some(owner) = owners::first_invalid(tx.rows(), top.people.into_keys().collect())? {
+                return Err(Refusal::OwnerRevoked { owner }.into());
             }
             // The keys below it may now have too many parents.
             if old.is_some() && has_new_owner {
@@ -252,7 +255,9 @@ fn settle(tx: &mut Tx<'_>, root: &FsPath, directory: Ino, own: &OwnKeys) -> Resu
         OwnKeys::Replaced => s3_keys::forget(tx, directory)?,
         OwnKeys::Files(files) => {
             for (name, mut key) in files.list(tx.rows(), "", usize::MAX)? {
-                key.key.owner = owners::known_namesake(tx.rows(), &name)?.map(S3Owner::Person);
+                let namesake = owners::known_namesake(tx.rows(), &name)?;
+                key.people = Tenures::from_iter(namesake.clone().map(|person| (person, Tenure::new())));
+                key.key.owner = namesake.map(S3Owner::Person);
                 let file = Ino(key.number);
                 let mut attributes = tx.require(&AttributesKey(file))?;
                 make_void(&mut attributes.extended);
@@ -264,6 +269,7 @@ fn settle(tx: &mut Tx<'_>, root: &FsPath, directory: Ino, own: &OwnKeys) -> Resu
                 tx.put(&s3_keys::row(directory, &name), &key);
                 s3_keys::remember(tx, root, &name)?;
             }
+            owners::sweep(tx)?;
         }
     }
     tx.put(&S3RootKey(directory), &S3Root { path: root.clone() });

@@ -12,7 +12,7 @@ use gabion_protocol::access::hidden::{HIDDEN_PREFIX, STAMP_PREFIX};
 use gabion_protocol::access::s3::KEYS_DIRECTORY;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::keys::Secret;
-use gabion_protocol::messages::master::{S3Key, S3Scope, StoredS3Key};
+use gabion_protocol::messages::master::{S3Key, S3Scope, StoredS3Key, Tenures};
 use gabion_protocol::path::FsPath;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -127,6 +127,7 @@ impl KeyFiles {
             },
             number: file.ino.0,
             revision: attributes.since.0,
+            people: Tenures::new(),
         }))
     }
 

@@ -120,7 +120,9 @@ pub use security::pins::{PinCall, PinRequest, PinState, ProviderAccount, Verdict
 pub use security::public_links::{PublicLink, PublicLinkChange, PublicLinkQuery};
 pub use security::roots::{HeldRoots, MasterRoots, OldKey, RootId, RootRequest, RootStatus};
 pub use security::s3_buckets::{S3BucketChange, S3BucketState, S3KeyId, S3Settings};
-pub use security::s3_keys::{ListedS3Key, S3Key, S3KeyChange, S3KeyPage, S3Owner, S3RootState, S3Scope, StoredS3Key};
+pub use security::s3_keys::{
+    Ending, ListedS3Key, S3Key, S3KeyChange, S3KeyPage, S3Owner, S3RootState, S3Scope, StoredS3Key, Tenure, Tenures,
+};
 pub use security::tls::{PlainKey, TlsStatus};
 pub use servers::addresses::AddressReport;
 pub use servers::classes::{

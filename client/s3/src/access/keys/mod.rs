@@ -8,7 +8,7 @@ mod own_policy;
 mod store;
 
 use gabion_client::Error;
-use gabion_protocol::keys::{Identity, Role, Secret, guest_home, is_person_name};
+use gabion_protocol::keys::{Identity, Role, Secret, is_person_name};
 use gabion_protocol::messages::master::mirrors::GuestS3Key;
 use gabion_protocol::messages::master::{ListedS3Key, S3Key, S3KeyId, S3Owner, S3Scope};
 use serde::{Deserialize, Serialize};
@@ -139,13 +139,7 @@ impl AccessKey {
             ListedS3Key::Own(name, stored) => Some(Self {
                 name,
                 number: stored.number,
-                // The masters add the namesake at another site whenever the key is stored.
-                owner: stored.key.owner.map(|owner| match owner {
-                    S3Owner::Joint { creator, namesake } if guest_home(&namesake.id).is_some() => {
-                        S3Owner::Person(creator)
-                    }
-                    other => other,
-                }),
+                owner: stored.key.owner,
                 ..serde_json::from_slice(&stored.key.value.0).ok()?
             }),
             ListedS3Key::Suspended(name, stored) => Some(Self {
@@ -218,7 +212,6 @@ impl AccessKey {
     pub(crate) fn person(&self) -> Option<&str> {
         match &self.owner {
             Some(S3Owner::Person(person) | S3Owner::Joint { creator: person, .. }) => Some(&person.id),
-            Some(S3Owner::JointAtBothSites(all)) => Some(&all[0].id),
             Some(S3Owner::Key { .. }) | None => None,
         }
     }

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use gabion_protocol::access::DirectoryGrant;
 use gabion_protocol::ids::{Ino, SessionId, StateTime};
 use gabion_protocol::keys::Identity;
-use gabion_protocol::messages::master::{AuditEntry, DefaultAccess, KeyUse, ProviderAccount, Verdict};
+use gabion_protocol::messages::master::mirrors::SentPin;
+use gabion_protocol::messages::master::{AuditEntry, DefaultAccess, KeyUse, ProviderAccount, Tenure};
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
 
@@ -145,7 +146,16 @@ pub struct AccountPin {
     /// Whether the provider has refused the person, and has not confirmed them again.
     pub is_refused: bool,
     /// The pin that the site of a guest has last sent through any mirror. Any difference from it is a change by this site.
-    pub at_home: Option<(ProviderAccount, Verdict)>,
+    pub at_home: Option<SentPin>,
+}
+
+/// The tenure of whoever has a name now.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct StoredTenure {
+    /// The tenure.
+    pub tenure: Tenure,
+    /// The revision at which it has begun at this site.
+    pub since: u64,
 }
 
 /// The key that a session belongs to.

@@ -47,7 +47,7 @@ mod versions;
 
 pub use access::{
     AccessPolicy, AccountPin, AuditCounter, AuditTrail, Binding, Charge, FormerPath, GrantedPath, Held, Holdings,
-    KeyRestriction, KeyUses, Membership, Overwrite, Overwrites, SessionOwner, StoredAudit, Suspension,
+    KeyRestriction, KeyUses, Membership, Overwrite, Overwrites, SessionOwner, StoredAudit, StoredTenure, Suspension,
 };
 pub use attributes::Attributes;
 pub use chunk::{Chunk, Phase, Replica, ReplicaState};

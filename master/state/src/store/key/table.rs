@@ -563,6 +563,9 @@ table! {
     /// The names that were revoked as a whole, and not only as one key.
     RevokedPerson = 82: RevokedPersonKey(String) => KeyOnly,
 
+    /// The people and console users whose names have gone to another account.
+    Tenure = 89: TenureKey(Identity) => StoredTenure,
+
     /// The ends of mirrors.
     Mirror = 90: MirrorKey {
         /// The directory.

@@ -156,9 +156,9 @@ fn pins_of_names_keep_their_bytes() {
         account: account(),
         since: 2,
         is_refused: true,
-        at_home: Some((account(), Verdict::Refused)),
+        at_home: Some((account(), Verdict::Refused, 3)),
     };
-    assert_eq!(hex(&pin.encode()), "01016901730201010169017301");
+    assert_eq!(hex(&pin.encode()), "0101690173020101016901730103");
     let refusal = Command::RecordVerdict {
         person: person(),
         account: account(),
@@ -208,9 +208,21 @@ fn s3_keys_keep_their_bytes() {
         number: 2,
     });
     let (key, number, revision) = (S3Key { scope, value, owner }, 3, 4);
-    let stored = StoredS3Key { key, number, revision };
+    let tenure = gabion_protocol::messages::master::Tenure::from([(5, (gabion_protocol::ids::Timeline(6), 7))]);
+    let people = [(identity("a"), tenure.clone())].into();
+    assert_eq!(hex(&TenureKey(identity("a")).encode()), "590261");
+    assert_eq!(StoredTenure { tenure, since: 8 }.encode(), [1, 1, 5, 6, 7, 8]);
+    let stored = StoredS3Key {
+        key,
+        number,
+        revision,
+        people,
+    };
     assert_eq!(hex(&S3KeyKey { root, name: name() }.encode()), "6600000000000000026b");
-    assert_eq!(stored.encode(), [1, 1, 1, b'b', 1, 9, 1, 1, 1, b'k', 2, 3, 4]);
+    assert_eq!(
+        stored.encode(),
+        [1, 1, 1, b'b', 1, 9, 1, 1, 1, b'k', 2, 3, 4, 1, 2, 1, b'a', 1, 5, 6, 7]
+    );
     assert_eq!(hex(&S3RootKey(root).encode()), "640000000000000002");
     assert_eq!(S3Root { path: path("/s") }.encode(), [1, 2, b'/', b's']);
     assert_eq!(S3PathKey("/s".to_owned()).encode(), [101, b'/', b's']);

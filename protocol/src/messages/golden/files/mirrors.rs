@@ -63,16 +63,29 @@ fn the_takeover_of_people_keeps_its_bytes() {
     use master::mirrors::Item;
     let (name, text) = ("k".to_owned(), Secret(vec![9]));
     let owner = master::S3Owner::Key { name, number: 2 };
+    let (role, id, ending) = (crate::keys::Role::Client, "a".to_owned(), (crate::ids::Timeline(5), 6));
+    let ann = crate::keys::Identity { role, id };
     let items = [
         Item::HasPeople,
         Item::Delegate {
             grants: Vec::new(),
             pin: None,
         },
-        Item::Revoked,
-        Item::OwnedS3Key { number: 3, text, owner },
+        Item::Revoked(None),
+        Item::OwnedS3Key {
+            number: 3,
+            text,
+            owner,
+            people: [(ann.clone(), [(4, ending)].into())].into(),
+        },
+        Item::Endings(vec![(ann, ending)]),
     ];
-    assert_eq!(encode(&items), [10, 11, 0, 0, 12, 13, 3, 1, 9, 1, 1, b'k', 2]);
+    assert_eq!(
+        encode(&items),
+        [
+            10, 11, 0, 0, 12, 0, 13, 3, 1, 9, 1, 1, b'k', 2, 1, 2, 1, b'a', 1, 4, 5, 6, 18, 1, 2, 1, b'a', 5, 6
+        ]
+    );
     let (issuer, subject) = ("i".to_owned(), "s".to_owned());
     let pin = Item::NewPin(master::ProviderAccount { issuer, subject }, master::Verdict::Confirmed);
     assert_eq!(encode(&pin), [15, 1, b'i', 1, b's', 0]);

@@ -11,8 +11,6 @@ fn people_and_their_credentials() {
     let owner = Identity { role, id: name() };
     assert_eq!(encode(&KeyChange::RevokePerson(name())), [4, 1, b'a']);
     assert_eq!(encode(&S3Owner::Person(owner.clone())), [0, 2, 1, b'a']);
-    let three = S3Owner::JointAtBothSites(Box::new([owner.clone(), owner.clone(), owner.clone()]));
-    assert_eq!(encode(&three), [3, 2, 1, b'a', 2, 1, b'a', 2, 1, b'a']);
     let joint = S3Owner::Joint {
         creator: owner.clone(),
         namesake: Identity { role, id: "b".into() },

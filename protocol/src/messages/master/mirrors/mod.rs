@@ -16,8 +16,8 @@ pub use requests::{
 };
 pub use state::{MirrorEnd, MirrorInfo, MirrorPeer, MirrorRole, MirrorSnapshot, MirrorState, Round, RoundKind};
 pub use takeover::{
-    Gap, GuestS3Key, Item, ItemKey, ItemKind, ItemPage, Omission, Readiness, S3Place, SealedPage, TAKEOVER_ITEMS_MAX,
-    TakeoverAction,
+    Gap, GuestS3Key, Item, ItemKey, ItemKind, ItemPage, Omission, Readiness, S3Place, SealedPage, SentPin,
+    TAKEOVER_ITEMS_MAX, TakeoverAction,
 };
 
 /// The most ends of mirrors in one cluster. Every command reads the list of the read-only ones.

@@ -7,7 +7,7 @@ use super::state::MirrorPeer;
 use crate::access::{DirectoryGrant, Right};
 use crate::ids::Timeline;
 use crate::keys::{Identity, Secret};
-use crate::messages::master::{ProviderAccount, QuotaLimits, S3Owner, ScheduleRule, Verdict};
+use crate::messages::master::{Ending, ProviderAccount, QuotaLimits, S3Owner, ScheduleRule, Tenures, Verdict};
 use crate::messages::{decode, encode};
 use crate::path::FsPath;
 
@@ -99,6 +99,10 @@ impl ItemKind {
 /// The position of an item.
 pub type ItemKey = (ItemKind, String);
 
+/// The account to which a name is pinned, what its provider has last said, and the revision of the last refusal or move. That tells a new
+/// refusal from one that the receiver has already lifted.
+pub type SentPin = (ProviderAccount, Verdict, u64);
+
 /// One thing that a target takes over. Paths begin at the mirror's directory. Append only.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Item {
@@ -152,11 +156,11 @@ pub enum Item {
     Delegate {
         /// Their own grants in the mirror's directory.
         grants: Vec<DirectoryGrant>,
-        /// The account to which the name is pinned, and what its provider has last said.
-        pin: Option<(ProviderAccount, Verdict)>,
+        /// The pin of their name.
+        pin: Option<SentPin>,
     },
-    /// The sender has revoked this client key or person.
-    Revoked,
+    /// The sender has revoked this client key or person. The pin still concerns the person's other S3 keys.
+    Revoked(Option<SentPin>),
     /// An S3 access key that works only while its owner does.
     OwnedS3Key {
         /// Its number at the sender.
@@ -165,6 +169,8 @@ pub enum Item {
         text: Secret<Vec<u8>>,
         /// Its owner. A person has the name that the receiver uses.
         owner: S3Owner,
+        /// The people with whom it ends, also by those names.
+        people: Tenures,
     },
     /// An account of the receiver's people no longer works at the sender.
     AccountWithdrawal {
@@ -179,6 +185,8 @@ pub enum Item {
     S3KeyName,
     /// The grants of a client key, a person or a group that are left out, but may work again. It shares the position of their item.
     DormantGrants(Vec<DirectoryGrant>),
+    /// When the sender has last ended the tenures of the person at this position, by the names that the receiver uses.
+    Endings(Vec<(Identity, Ending)>),
 }
 
 impl Item {

@@ -1,7 +1,10 @@
 //! The access keys of S3 gateways, which the masters keep outside the namespace **[format]**.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
+use crate::ids::Timeline;
 use crate::keys::{Identity, Secret};
 use crate::messages::master::mirrors::GuestS3Key;
 
@@ -18,6 +21,15 @@ pub enum S3Scope {
     OwnPolicy,
 }
 
+/// The timeline and the revision at which a site has taken a name from its holder.
+pub type Ending = (Timeline, u64);
+
+/// Tells the successive holders of a name apart. It has the last ending of each site, by the tag of that site.
+pub type Tenure = BTreeMap<u32, Ending>;
+
+/// The people with whom an S3 key ends, each with the tenure that they had when they got it.
+pub type Tenures = BTreeMap<Identity, Tenure>;
+
 /// Whom an S3 key belongs to. The masters delete the key when its owner ends. Append only.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum S3Owner {
@@ -31,15 +43,12 @@ pub enum S3Owner {
         number: u64,
     },
     /// The default if a client adds a key under a name that the masters do not know. The key ends with either of the two.
-    /// A key for the buckets of another site likewise belongs to a name at both sites.
     Joint {
-        /// The holder of that client key, or the person of this site.
+        /// The holder of that client key.
         creator: Identity,
-        /// The person of the S3 key's name, who may have yet to join, or the person of the other site.
+        /// The person of the S3 key's name, who may have yet to join.
         namesake: Identity,
     },
-    /// The creator and the namesake of a joint key for the buckets of another site, and the person of that name there.
-    JointAtBothSites(Box<[Identity; 3]>),
 }
 
 impl S3Owner {
@@ -50,7 +59,6 @@ impl S3Owner {
             Self::Person(person) => vec![person.clone()],
             Self::Key { .. } => Vec::new(),
             Self::Joint { creator, namesake } => vec![creator.clone(), namesake.clone()],
-            Self::JointAtBothSites(all) => all.to_vec(),
         }
     }
 }
@@ -76,6 +84,8 @@ pub struct StoredS3Key {
     pub number: u64,
     /// The revision of its last change.
     pub revision: u64,
+    /// Its owners, and those of their names at the other sites whose files it reaches. A service account has none of its own.
+    pub people: Tenures,
 }
 
 /// A change of the S3 keys of a gateway's root. Append only.

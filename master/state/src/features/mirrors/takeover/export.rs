@@ -89,11 +89,14 @@ pub fn page<'a>(
             }
             for (name, item) in candidates {
                 left.rows = left.rows.saturating_sub(1);
-                let dormant = match kind {
-                    ItemKind::Key if has_people => guests::dormant(&source, &name, item.as_ref())?,
-                    _ => None,
+                let further = match kind {
+                    ItemKind::Key if has_people => [
+                        guests::dormant(&source, &name, item.as_ref())?,
+                        people::endings(&source, &name)?,
+                    ],
+                    _ => [None, None],
                 };
-                for item in item.into_iter().chain(dormant) {
+                for item in item.into_iter().chain(further.into_iter().flatten()) {
                     let entry = ((kind, name.clone()), item);
                     left.bytes = left.bytes.saturating_sub(encode(&entry).len());
                     page.items.push(entry);

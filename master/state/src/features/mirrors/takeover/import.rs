@@ -60,7 +60,10 @@ pub(in crate::features::mirrors) fn run(
     (takeover.newest, takeover.round_began) = (Some(page.age), tx.moment().0);
     takeover.had_round = takeover.has_settings(received);
     guests::follow_move(tx, &row, &mut takeover)?;
-    people::revoke(tx, &takeover, &page)?;
+    if has_people && page.after.is_none() {
+        s3_keys::add_guests_to_all(tx)?;
+    }
+    people::end(tx, (&row, &takeover), &page)?;
     let former_paths = tx.require(&ends::row_key(end))?.known_paths();
     let (mut places, mut dormant) = (existing(tx, &row, &page, has_people)?, BTreeMap::new());
     for ((kind, name), item) in &page.items {
@@ -80,7 +83,8 @@ pub(in crate::features::mirrors) fn run(
                 places.entry(place.clone()).or_default();
                 dormant.insert(place, grants.as_slice());
             }
-            Item::Revoked => {}
+            Item::Revoked(pin) if takeover.accepts_keys => people::update_pin(tx, &takeover, name, None, pin.as_ref())?,
+            Item::Revoked(_) | Item::Endings(_) => {}
             Item::HasPeople if page.after.is_some() => {}
             Item::S3Withdrawal(number) => s3_keys::apply_withdrawal(tx, (&row, &takeover), name, *number, wall_ms)?,
             _ => {
@@ -99,7 +103,13 @@ pub(in crate::features::mirrors) fn run(
     for (place, (old, new)) in places {
         let new = new.filter(|new| is_target || !is_new_s3_key(old.as_ref(), new));
         let before = old.as_ref().and_then(|old| old.item.as_ref());
-        people::update_pin(tx, &takeover, &place.name, before, new.as_ref())?;
+        people::update_pin(
+            tx,
+            &takeover,
+            &place.name,
+            people::pin_of(before),
+            people::pin_of(new.as_ref()),
+        )?;
         replace(
             tx,
             &mut takeover,

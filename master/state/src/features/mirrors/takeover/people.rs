@@ -5,15 +5,15 @@
 
 use std::collections::BTreeMap;
 
-use gabion_protocol::keys::{Identity, guest_home, split_delegate};
-use gabion_protocol::messages::master::mirrors::{Item, ItemKey, ItemKind, ItemPage, Omission};
+use gabion_protocol::keys::{Identity, guest_home, guest_tag, split_delegate};
+use gabion_protocol::messages::master::mirrors::{Item, ItemKey, ItemKind, ItemPage, Omission, SentPin};
 use gabion_protocol::messages::master::{DefaultAccess, KeyInfo, ProviderAccount, Verdict};
 
 use super::source::{Candidates, Source};
 use super::{guests, table};
-use crate::access::{delegates, keys, owners};
+use crate::access::{delegates, keys, owners, tenures};
 use crate::features::locks::holders;
-use crate::features::name_pins;
+use crate::features::name_pins::{self, Mover};
 use crate::store::key::{self, AccountPinKey, Key as _, KeyRestriction, KeyUsesKey, Takeover, TakeoverKey};
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::{ApplyError, Tx};
@@ -37,8 +37,15 @@ pub(super) fn item(source: &Source<'_>, key: &KeyInfo, default: DefaultAccess) -
     if !source.has_people || home == Some(source.row.tag) {
         return Ok(None);
     }
+    // The S3 keys of a person need the provider's verdict at both sites, even if their console cannot use this directory.
+    let pin = delegates::pin(source.rows, &key.identity)?
+        .filter(|_| home.is_none())
+        .map(|pin| match pin.is_refused {
+            true => (pin.account, Verdict::Refused, pin.since),
+            false => (pin.account, Verdict::Confirmed, pin.since),
+        });
     let Some((issuer, _)) = split_delegate(&key.identity.id).filter(|_| !key.is_revoked) else {
-        return Ok(home.is_none().then_some(Item::Revoked));
+        return Ok(home.is_none().then_some(Item::Revoked(pin)));
     };
     let limit = keys::restriction(source.rows, &owners::client(issuer))?;
     let can_sign_in = !limit.is_revoked
@@ -52,18 +59,26 @@ pub(super) fn item(source: &Source<'_>, key: &KeyInfo, default: DefaultAccess) -
         .into_working_grants()
         .unwrap_or_default();
     let grants = guests::clipped(&source.path, if can_sign_in { &own } else { &[] });
-    let pin = delegates::pin(source.rows, &key.identity)?.map(|pin| match pin.is_refused {
-        true => (pin.account, Verdict::Refused),
-        false => (pin.account, Verdict::Confirmed),
-    });
-    // The S3 keys of a person need the provider's verdict, even if their console cannot use this directory.
-    let needs_pin = can_sign_in || home.is_none() && source.takeover.s3.is_some();
-    Ok(
-        (needs_pin && pin.is_some() || !grants.is_empty()).then_some(match home {
-            Some(_) => Item::Omitted(Omission::Guest),
-            None => Item::Delegate { grants, pin },
-        }),
-    )
+    Ok((pin.is_some() || !grants.is_empty()).then_some(match home {
+        Some(_) => Item::Omitted(Omission::Guest),
+        None => Item::Delegate { grants, pin },
+    }))
+}
+
+/// Returns the item for this site's endings of the person behind the console user `name`, if there are any. It covers all consoles, because
+/// the move of one pin can move the others.
+pub(super) fn endings(source: &Source<'_>, name: &str) -> Result<Option<Item>, RowsError> {
+    let (user, site, mut found) = (owners::client(name), guest_tag(source.cluster), Vec::new());
+    if user.is_delegate() && guest_home(name).is_none_or(|(_, tag)| tag == source.row.tag) {
+        let users = delegates::all_pins(source.rows, &user)?
+            .into_iter()
+            .map(|(user, _)| user);
+        for holder in users.chain([tenures::whole(&user)]) {
+            let ending = tenures::stored(source.rows, &holder)?.tenure.remove(&site);
+            found.extend(ending.map(|ending| (name_there(source, holder), ending)));
+        }
+    }
+    Ok((!found.is_empty()).then_some(Item::Endings(found)))
 }
 
 /// Returns the name that `person` has at the other site.
@@ -75,9 +90,31 @@ pub(super) fn name_there(source: &Source<'_>, person: Identity) -> Identity {
     }
 }
 
+/// Applies the endings and the revocations of `page`.
+pub(super) fn end(
+    tx: &mut Tx<'_>,
+    (row, takeover): (&TakeoverKey, &Takeover),
+    page: &ItemPage,
+) -> Result<(), RowsError> {
+    let mut has_endings = false;
+    for (_, item) in &page.items {
+        let Item::Endings(endings) = item else { continue };
+        for (holder, ending) in endings {
+            if guest_home(&holder.id).is_none_or(|(_, tag)| tag == row.tag && takeover.accepts_keys) {
+                tenures::record(tx, holder, row.tag, *ending)?;
+                has_endings = true;
+            }
+        }
+    }
+    if has_endings {
+        owners::sweep(tx)?;
+    }
+    revoke(tx, takeover, page)
+}
+
 /// Revokes the guests that are revoked in `page`. It skips the keys that have never had anything at this site.
-pub(super) fn revoke(tx: &mut Tx<'_>, takeover: &Takeover, page: &ItemPage) -> Result<(), RowsError> {
-    let revoked = Vec::from_iter(page.items.iter().filter(|(_, item)| *item == Item::Revoked));
+fn revoke(tx: &mut Tx<'_>, takeover: &Takeover, page: &ItemPage) -> Result<(), RowsError> {
+    let revoked = Vec::from_iter(page.items.iter().filter(|(_, item)| matches!(item, Item::Revoked(_))));
     if revoked.is_empty() || !takeover.accepts_keys {
         return Ok(());
     }
@@ -97,22 +134,22 @@ pub(super) fn revoke(tx: &mut Tx<'_>, takeover: &Takeover, page: &ItemPage) -> R
     Ok(())
 }
 
-fn pin_of(item: Option<&Item>) -> Option<&(ProviderAccount, Verdict)> {
+pub(super) fn pin_of(item: Option<&Item>) -> Option<&SentPin> {
     match item {
         Some(Item::Delegate { pin, .. }) => pin.as_ref(),
         _ => None,
     }
 }
 
-/// Changes the pin of the guest `name` as the other site has, from the item `old` to `new`.
+/// Changes the pin of the guest `name` as the other site has, from `old` to `new`.
 pub(super) fn update_pin(
     tx: &mut Tx<'_>,
     takeover: &Takeover,
     name: &str,
-    old: Option<&Item>,
-    new: Option<&Item>,
+    old: Option<&SentPin>,
+    new: Option<&SentPin>,
 ) -> Result<(), ApplyError> {
-    let Some(sent @ (account, verdict)) = pin_of(new).filter(|new| pin_of(old) != Some(*new)) else {
+    let Some(sent @ (account, verdict, _)) = new.filter(|_| old != new) else {
         return Ok(());
     };
     let guest = guests::holder(takeover, name);
@@ -122,19 +159,10 @@ pub(super) fn update_pin(
     if known == Some(sent) {
         return Ok(());
     }
-    let has_moved = pin_of(old)
-        .into_iter()
-        .chain(known)
-        .all(|(former, _)| former != account);
+    let has_moved = old.into_iter().chain(known).all(|(former, ..)| former != account);
     // An empty subject is the other site's answer to a move at this one.
     if has_moved && own.is_some() && !account.subject.is_empty() {
-        let ended = name_pins::move_to(tx, &guest, account)?;
-        // A promoted site does not learn which S3 keys are left.
-        if takeover.is_active {
-            for owner in &ended {
-                owners::withdraw_guest_keys(tx, owner)?;
-            }
-        }
+        name_pins::move_to(tx, &guest, account, Mover::OtherSite)?;
     }
     name_pins::record(tx, &guest, account, *verdict)?;
     let row = AccountPinKey(guest);
@@ -154,7 +182,7 @@ pub(super) fn account_changes(source: &Source<'_>, after: &str) -> Result<Candid
             continue;
         };
         let item = match own.at_home {
-            Some((account, verdict)) => {
+            Some((account, verdict, _)) => {
                 let has_lost_name = own.account != account;
                 let has_ended = has_lost_name || own.is_refused && verdict == Verdict::Confirmed;
                 has_ended.then_some(Item::AccountWithdrawal { account, has_lost_name })
@@ -198,7 +226,7 @@ pub(super) fn apply_withdrawal(
     }
     let (issuer, subject) = (account.issuer.clone(), String::new());
     match has_lost_name {
-        true => name_pins::move_to(tx, &person, &ProviderAccount { issuer, subject }).map(drop),
+        true => name_pins::move_to(tx, &person, &ProviderAccount { issuer, subject }, Mover::OtherSite).map(drop),
         false => name_pins::record(tx, &person, account, Verdict::Refused).map(drop),
     }
 }

@@ -7,18 +7,19 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::keys::{Identity, Role, guest_home, split_delegate};
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::mirrors::{GuestS3Key, Item, ItemKind, Omission, S3Place};
-use gabion_protocol::messages::master::{S3Owner, S3Scope};
+use gabion_protocol::messages::master::{S3Owner, S3Scope, StoredS3Key, Tenures};
 use gabion_protocol::path::FsPath;
 
 use super::source::{BATCH, Candidates, Source};
 use super::{buckets, people, table};
+use crate::access::owners::{self, Fate};
 use crate::access::s3_keys::{self, OwnKeys};
-use crate::access::{guest_grants, inodes, owners};
+use crate::access::{guest_grants, inodes, tenures};
 use crate::cluster::events;
 use crate::history::lookup;
 use crate::migrate::s3_keys::make_void;
 use crate::namespace::names;
-use crate::store::key::{self, KeyUsesKey, Rehearsal, S3PathKey, Takeover, TakeoverKey};
+use crate::store::key::{self, KeyUsesKey, Rehearsal, S3PathKey, S3RootKey, Takeover, TakeoverKey};
 use crate::store::reply::Refusal;
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::{ApplyError, Tx, if_allowed};
@@ -57,6 +58,9 @@ pub(super) fn own(source: &Source<'_>, after: &str) -> Result<Candidates, RowsEr
     let named = buckets::named_keys(source.rows, source.row.root)?;
     let (own, mut found) = (listed_keys(source)?, Vec::new());
     for (name, stored) in own.list(source.rows, after, BATCH)? {
+        let there = |person| people::name_there(source, person);
+        let people = owners::people_of(source.rows, &name, &stored)?.into_iter();
+        let people = Tenures::from_iter(people.map(|(person, seen)| (there(person), seen)));
         // A service account reaches only the buckets of its parent.
         let (principal, scope) = match (&stored.key.owner, stored.key.scope) {
             (Some(S3Owner::Key { name: parent, .. }), S3Scope::OwnPolicy) => {
@@ -72,23 +76,23 @@ pub(super) fn own(source: &Source<'_>, after: &str) -> Result<Candidates, RowsEr
         // A key from an earlier release ends with the person of its name.
         let namesake = owners::client(&name);
         let namesake = owners::is_valid(source.rows, &namesake)?.then_some(S3Owner::Person(namesake));
-        let item = match stored.key.owner.or(namesake) {
-            Some(S3Owner::Person(person)) if source.has_people => {
-                let owner = S3Owner::Person(people::name_there(source, person));
-                Some(Item::OwnedS3Key { number, text, owner })
-            }
-            Some(S3Owner::Joint { creator, namesake }) if source.has_people => {
-                let [creator, namesake] = [creator, namesake].map(|person| people::name_there(source, person));
-                let owner = S3Owner::Joint { creator, namesake };
-                Some(Item::OwnedS3Key { number, text, owner })
-            }
-            Some(S3Owner::JointAtBothSites(all)) if source.has_people => {
-                let all = (*all).map(|person| people::name_there(source, person));
-                let owner = S3Owner::JointAtBothSites(Box::new(all));
-                Some(Item::OwnedS3Key { number, text, owner })
-            }
+        let owner = stored.key.owner.or(namesake).map(|owner| match owner {
+            S3Owner::Person(person) => S3Owner::Person(there(person)),
+            S3Owner::Joint { creator, namesake } => S3Owner::Joint {
+                creator: there(creator),
+                namesake: there(namesake),
+            },
+            parent @ S3Owner::Key { .. } => parent,
+        });
+        let item = match owner {
+            Some(owner) if source.has_people => Some(Item::OwnedS3Key {
+                number,
+                text,
+                owner,
+                people,
+            }),
             // The previous release would not end a key together with the one above it.
-            Some(owner @ S3Owner::Key { .. }) => source.has_people.then_some(Item::OwnedS3Key { number, text, owner }),
+            Some(S3Owner::Key { .. }) => None,
             _ => Some(Item::S3Key { number, text }),
         };
         let item = match (only_bucket, scope) {
@@ -226,41 +230,52 @@ pub(in crate::features) fn are_expected(rows: &dyn Rows, s3_root: &FsPath) -> Re
     Ok(false)
 }
 
-/// Extends the `owner` of a key that this site stores at `s3_root` to their namesake at the other site, if the key is for that site's
-/// buckets. As for grants, the name means only this site's person if they have used a client key here.
-pub(in crate::features) fn share_owner(
+/// Ties this site's key `name` at `s3_root` to the guests who have the names of its owners, as far as it reaches their sites' files. As for
+/// grants, a name means only this site's person if they have used a client key here.
+pub(in crate::features) fn add_guests(
     rows: &dyn Rows,
     s3_root: &FsPath,
-    scope: &S3Scope,
-    owner: S3Owner,
-) -> Result<S3Owner, RowsError> {
-    if let S3Owner::Person(person) | S3Owner::Joint { namesake: person, .. } = &owner
-        && person.role == Role::Client
-        && guest_home(&person.id).is_none()
-    {
-        let key_name = split_delegate(&person.id).map_or(person.id.as_str(), |(issuer, _)| issuer);
-        let is_local = key::get(rows, &KeyUsesKey(owners::client(key_name)))?.is_some();
-        let top = match scope {
-            S3Scope::Bucket(bucket) => s3_root.join(bucket).unwrap_or_else(|_| s3_root.clone()),
-            _ => s3_root.clone(),
-        };
-        for (row, takeover) in table::all(rows)? {
-            let is_mirrored = lookup::parsed_path_of(rows, row.root)?.is_some_and(|path| path.holds(&top));
-            if takeover.accepts_keys && is_mirrored && !is_local {
-                let (here, there) = (person.clone(), person.as_guest(takeover.cluster));
-                return Ok(match &owner {
-                    S3Owner::Joint { creator, .. } => {
-                        S3Owner::JointAtBothSites(Box::new([creator.clone(), here, there]))
-                    }
-                    _ => S3Owner::Joint {
-                        creator: here,
-                        namesake: there,
-                    },
-                });
+    name: &str,
+    stored: &mut StoredS3Key,
+) -> Result<(), RowsError> {
+    let top = match &stored.key.scope {
+        S3Scope::Bucket(bucket) => s3_root.join(bucket).unwrap_or_else(|_| s3_root.clone()),
+        _ => s3_root.clone(),
+    };
+    for (row, takeover) in table::all(rows)? {
+        let path = lookup::parsed_path_of(rows, row.root)?;
+        if !takeover.accepts_keys || path.is_none_or(|path| !path.holds(&top) && !top.holds(&path)) {
+            continue;
+        }
+        for person in owners::people_of(rows, name, stored)?.into_keys() {
+            let key_name = split_delegate(&person.id).map_or(person.id.as_str(), |(issuer, _)| issuer);
+            let is_ambiguous = person.role == Role::Client
+                && guest_home(&person.id).is_none()
+                && key::get(rows, &KeyUsesKey(owners::client(key_name)))?.is_none();
+            if is_ambiguous {
+                let guest = person.as_guest(takeover.cluster);
+                let tenure = tenures::present(rows, &guest)?;
+                stored.people.entry(guest).or_insert(tenure);
             }
         }
     }
-    Ok(owner)
+    Ok(())
+}
+
+/// Calls [`add_guests`] for all keys, which may be older than the takeover.
+pub(super) fn add_guests_to_all(tx: &mut Tx<'_>) -> Result<(), RowsError> {
+    let mut has_changed = false;
+    for (row, mut stored) in owners::all_s3_keys(tx.rows())? {
+        let before = stored.people.len();
+        if let Some(root) = tx.get(&S3RootKey(row.root))? {
+            add_guests(tx.rows(), &root.path, &row.name, &mut stored)?;
+        }
+        if stored.people.len() > before {
+            tx.put(&row, &stored);
+            has_changed = true;
+        }
+    }
+    if has_changed { owners::sweep(tx) } else { Ok(()) }
 }
 
 /// Returns the takeovers that serve the gateway at `s3_root` for the key `asker`. It must be allowed to read that gateway's own secrets,
@@ -310,13 +325,13 @@ pub(super) fn works(
         if is_withdrawn || found.is_none_or(|(number, _)| expected.is_some_and(|expected| expected != number)) {
             break;
         }
-        match owner(taken.admitted()) {
-            None => return Ok(true),
-            Some(top @ (S3Owner::Person(_) | S3Owner::Joint { .. } | S3Owner::JointAtBothSites(_))) => {
-                let all = top.people();
-                return Ok(!owners::is_any_refused(rows, &all)? && owners::first_invalid(rows, all)?.is_none());
-            }
-            Some(S3Owner::Key { name: parent, number }) => (name, expected) = (parent, Some(number)),
+        match taken.admitted() {
+            Some(Item::OwnedS3Key {
+                owner: S3Owner::Key { name: parent, number },
+                ..
+            }) => (name, expected) = (parent.clone(), Some(*number)),
+            Some(Item::OwnedS3Key { people, .. }) => return Ok(owners::fate(rows, people)? == Fate::Works),
+            _ => return Ok(true),
         }
     }
     Ok(false)

@@ -23,30 +23,33 @@ impl World {
         self.machine.change_keys(KeyChange::Revoke(identity(name)));
     }
 
-    fn change_s3_key(&mut self, change: S3KeyChange) {
+    pub(super) fn change_s3_key(&mut self, change: S3KeyChange) {
         let (root, change) = (FsPath::root(), Box::new(change));
         self.run(ClientCommand::ChangeS3Keys { root, change }).unwrap();
     }
 
-    fn listed_s3_keys(&self) -> Vec<ListedS3Key> {
+    pub(super) fn listed_s3_keys(&self) -> Vec<ListedS3Key> {
         let page = s3_keys::page(&self.machine.rows, &identity("root"), &FsPath::root(), "");
         let mut keys = page.unwrap().keys;
         keys.retain(|key| !matches!(key, ListedS3Key::Suspended(..)));
         keys
     }
 
-    fn s3_key_names(&self) -> Vec<String> {
+    pub(super) fn s3_key_names(&self) -> Vec<String> {
         self.listed_s3_keys().iter().map(|key| key.name().to_owned()).collect()
     }
 
-    fn add_s3_key(&mut self, name: &str, owner: S3Owner) {
+    pub(super) fn add_s3_key(&mut self, name: &str, owner: S3Owner) {
+        let scope = match owner {
+            S3Owner::Person(_) | S3Owner::Joint { .. } => S3Scope::Bucket("m".to_owned()),
+            S3Owner::Key { .. } => S3Scope::OwnPolicy,
+        };
+        self.add_s3_key_for(name, owner, scope);
+    }
+
+    pub(super) fn add_s3_key_for(&mut self, name: &str, owner: S3Owner, scope: S3Scope) {
         let key = S3Key {
-            scope: match owner {
-                S3Owner::Person(_) | S3Owner::Joint { .. } | S3Owner::JointAtBothSites(_) => {
-                    S3Scope::Bucket("m".to_owned())
-                }
-                S3Owner::Key { .. } => S3Scope::OwnPolicy,
-            },
+            scope,
             value: Secret(vec![1]),
             owner: Some(owner),
         };
@@ -80,7 +83,7 @@ fn account(subject: &str) -> ProviderAccount {
     ProviderAccount { issuer, subject }
 }
 
-fn record(world: &mut World, person: Identity, subject: &str, verdict: Verdict) {
+pub(super) fn record(world: &mut World, person: Identity, subject: &str, verdict: Verdict) {
     let account = account(subject);
     let command = Command::RecordVerdict {
         person,
@@ -90,7 +93,7 @@ fn record(world: &mut World, person: Identity, subject: &str, verdict: Verdict) 
     world.machine.apply(&command).0.unwrap();
 }
 
-fn assign(world: &mut World, person: Identity, subject: &str) {
+pub(super) fn assign(world: &mut World, person: Identity, subject: &str) {
     let (by, account, event) = (identity("root"), account(subject), note("KEYS_CHANGED", "pinned", 1));
     let command = Command::PinName {
         by,
@@ -105,7 +108,7 @@ fn pinned(world: &World, person: &Identity) -> Option<ProviderAccount> {
     name_pins::state(&world.machine.rows, person).unwrap().account
 }
 
-fn pairing(accepts_keys: bool, s3: Option<S3Place>) -> TakeoverAction {
+pub(super) fn pairing(accepts_keys: bool, s3: Option<S3Place>) -> TakeoverAction {
     TakeoverAction::Pair {
         secret: Secret([9; 32]),
         accepts_keys,
@@ -115,7 +118,7 @@ fn pairing(accepts_keys: bool, s3: Option<S3Place>) -> TakeoverAction {
 }
 
 /// Returns two sites whose mirror is a bucket.
-fn with_bucket() -> (World, World) {
+pub(super) fn with_bucket() -> (World, World) {
     let (mut home, mut away) = sites();
     for world in [&mut home, &mut away] {
         let pair = pairing(false, Some(S3Place::Parent));
@@ -371,6 +374,86 @@ fn an_s3_key_that_the_second_site_adds_ends_with_the_guest_of_that_name() {
         home.follow_with_items(&mut away, 2);
         assert_eq!(away.s3_key_names(), ["eve", "kim"]);
     }
+}
+
+#[test]
+fn an_s3_key_of_the_second_site_ends_with_the_guest_whenever_it_reaches_the_mirror() {
+    let (mut home, mut away) = with_bucket();
+    let add =
+        |world: &mut World, name: &str, scope| world.add_s3_key_for(name, S3Owner::Person(identity("ann")), scope);
+    away.act(takeover(TakeoverAction::Unpair)).unwrap();
+    add(&mut away, "earlier", S3Scope::Bucket("m".to_owned()));
+    away.act(takeover(pairing(true, Some(S3Place::Parent)))).unwrap();
+    add(&mut away, "elsewhere", S3Scope::Bucket("out".to_owned()));
+    add(&mut away, "wide", S3Scope::AllBuckets);
+    home.revoke("ann");
+    away.follow_with_items(&mut home, 2);
+    assert_eq!(away.s3_key_names(), ["elsewhere"]);
+}
+
+#[test]
+fn a_refusal_reaches_the_second_site_without_the_s3_keys_or_the_console() {
+    let (mut home, mut away) = sites();
+    home.machine.change_keys(grant("web", "/out", Write));
+    for name in ["ann", "bob", "eve"] {
+        away.add_s3_key(name, S3Owner::Person(identity(name)));
+    }
+    for name in ["web/ann", "web/bob"] {
+        record(&mut home, identity(name), "first", Verdict::Refused);
+    }
+    home.revoke("web/bob");
+    away.follow_with_items(&mut home, 2);
+    assert_eq!(away.s3_key_names(), ["eve"]);
+    record(&mut home, identity("web/ann"), "first", Verdict::Confirmed);
+    away.follow_with_items(&mut home, 2);
+    assert_eq!(away.s3_key_names(), ["ann", "eve"]);
+}
+
+#[test]
+fn a_new_refusal_counts_although_the_second_site_has_lifted_the_former_one() {
+    let (mut home, mut away) = with_console();
+    away.add_s3_key("ann", S3Owner::Person(identity("ann")));
+    record(&mut home, identity("web/ann"), "first", Verdict::Refused);
+    away.follow_with_items(&mut home, 2);
+    record(&mut away, guest("web/ann"), "first", Verdict::Confirmed);
+    away.follow_with_items(&mut home, 2);
+    assert_eq!(away.s3_key_names(), ["ann"]);
+    for verdict in [Verdict::Confirmed, Verdict::Refused] {
+        record(&mut home, identity("web/ann"), "first", verdict);
+    }
+    away.follow_with_items(&mut home, 2);
+    assert_eq!(away.s3_key_names(), [""; 0]);
+}
+
+#[test]
+fn a_refusal_and_a_new_pin_between_two_rounds_end_only_the_keys_of_the_former_account() {
+    let (mut home, mut away) = with_bucket();
+    home.machine.change_keys(grant("web", "/", Write));
+    record(&mut home, identity("web/ann"), "first", Verdict::Confirmed);
+    away.follow_with_items(&mut home, 2);
+    away.add_s3_keys("ann");
+    record(&mut home, identity("web/ann"), "first", Verdict::Refused);
+    assign(&mut home, identity("web/ann"), "second");
+    home.add_s3_key("new", S3Owner::Person(identity("ann")));
+    away.follow_with_items(&mut home, 2);
+    away.act(MirrorAction::Promote).unwrap();
+    assert_eq!(away.s3_key_names(), ["new"]);
+}
+
+#[test]
+fn the_keys_of_an_account_that_was_pinned_at_both_sites_work_at_both() {
+    let (mut home, mut away) = with_bucket();
+    home.machine.change_keys(grant("web", "/", Write));
+    record(&mut home, identity("web/ann"), "first", Verdict::Confirmed);
+    away.follow_with_items(&mut home, 2);
+    assign(&mut away, guest("web/ann"), "second");
+    assign(&mut home, identity("web/ann"), "second");
+    home.add_s3_key("new", S3Owner::Person(identity("web/ann")));
+    away.follow_with_items(&mut home, 2);
+    away.act(MirrorAction::Promote).unwrap();
+    assert_eq!(away.s3_key_names(), ["new"]);
+    home.return_from(&mut away);
+    assert_eq!(home.s3_key_names(), ["new"]);
 }
 
 #[test]
