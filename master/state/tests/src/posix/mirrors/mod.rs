@@ -11,6 +11,7 @@ use super::*;
 mod links;
 mod model;
 mod people;
+mod people_model;
 mod privacy;
 mod recovery;
 mod replicas;

@@ -148,7 +148,7 @@ impl World {
         promoted.complete(self);
     }
 
-    fn run_as(&mut self, key: Identity, op: ClientCommand) -> Result<Outcome, Refusal> {
+    pub(super) fn run_as(&mut self, key: Identity, op: ClientCommand) -> Result<Outcome, Refusal> {
         let plain = Client::new(&self.machine, self.machine.index + 100).command(op);
         let (sender, request) = (Sender { key, user: None }, plain.client_request().unwrap().clone());
         self.machine.apply(&sent_by(sender, request)).0
