@@ -299,7 +299,9 @@ fn the_trash_undoes_the_same_removals_in_a_versioned_tree() {
         r#"rm $d/docs/a; rm $d/docs/old/c; mv $d/docs $d/new; ln -s new $d/docs
         gabion trash restore -r $top/new; [ -e $d/new/old/c ]; [ ! -e $d/new/a ]; echo newer > $d/new/old/c
         gabion trash restore -r $top/new; [ "$(cat $d/new/a $d/new/old/c | xargs)" = 'docs/a newer' ]"#,
-        // What a later directory of the former name has lost is another file.
+        // What an earlier or a later directory of the former name has lost is another file.
+        r#"rm $d/docs/a; mv $d/docs $d/first; tick; mkdir $d/docs; mv $d/docs $d/second
+        fails 'has nothing' gabion trash restore -r --all $top/second; fails trash gabion trash restore $top/second/a"#,
         r#"rm $d/docs/a; mv $d/docs $d/new; mkdir $d/docs; echo later > $d/docs/a; rm $d/docs/a
         quiet trash restore $top/new/a; [ $(cat $d/new/a) = docs/a ]"#,
         r#"rm $d/docs/a; mv $d/docs $d-away; quiet trash restore $top-away/a; [ $(cat $d-away/a) = docs/a ]"#,

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_protocol::limits::DEPTH_MAX;
-use gabion_protocol::messages::master::{HistoryPart, Lead, Query, Response, TrashCause, TrashOrigin};
+use gabion_protocol::messages::master::{HistoryPart, Lead, PathThen, Query, Response, TrashCause, TrashOrigin};
 use gabion_protocol::previous::removed_directories;
 
 use super::comparison::{Comparison, Old, Origin, Pair, Replaces, above, all, is_unfinished, known, rebase};
@@ -401,17 +401,48 @@ impl Comparison<'_> {
         Ok(names)
     }
 
+    /// Returns whether an entry that has left a `directory` below the `former` path at a time belonged to the renamed directory, and not to
+    /// an earlier one of that name. The `verdicts` save asking again for the other entries of that directory.
+    pub(super) async fn has_lost(
+        &self,
+        former: &Lead,
+        (directory, at_ms): (Option<Ino>, i64),
+        verdicts: &mut BTreeMap<Option<Ino>, bool>,
+    ) -> Result<bool, Error> {
+        if let Some(verdict) = verdicts.get(&directory) {
+            return Ok(*verdict);
+        }
+        let mut verdict = false;
+        // The rename may have followed within the same millisecond.
+        for at_ms in [at_ms, at_ms.saturating_sub(1)] {
+            let part = HistoryPart::PathAt(former.directory, at_ms);
+            verdict |= match self.client.history_page(&self.source, part).await?.1.path_then {
+                // A versioned directory counts with its present path.
+                PathThen::Known(then) if then.holds(&self.source) => true,
+                PathThen::Known(then) => then.name() == former.path.names().take(former.depth).last(),
+                PathThen::Forgotten => true,
+                PathThen::Absent => false,
+            };
+        }
+        verdicts.insert(directory, verdict);
+        Ok(verdict)
+    }
+
     /// Returns the entries that have left `top` since `at_ms`.
     pub(super) async fn removals_since(&self, top: &FsPath, at_ms: i64) -> Result<Vec<Removal>, Error> {
         let mut entries = self.client.trash_below(&[top]).await?;
         // The directory may have had other paths when it lost some of them.
         for former in self.former_names(top).await? {
+            let mut verdicts = BTreeMap::new();
             for mut entry in self.client.trash_below(&[&former.path]).await? {
-                let is_earlier = entry
-                    .origin
-                    .as_ref()
-                    .is_some_and(|origin| origin.revision <= former.until);
-                if is_earlier && entry.path != former.path && !top.holds(&entry.path) {
+                if let Some(origin) = &entry.origin
+                    && origin.revision <= former.until
+                    && entry.path != former.path
+                    && !top.holds(&entry.path)
+                    && self
+                        .has_lost(&former, (Some(origin.directory), entry.removed_ms), &mut verdicts)
+                        .await?
+                {
                     entry.path = rebase(&entry.path, &former.path, top)?;
                     entries.push(entry);
                 }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use gabion_protocol::access::Reach;
 use gabion_protocol::access::hidden::{MARKER_DIRECTORY_TIME, MARKER_OPERATION, VERSION_DIRECTORY, VERSION_ORIGINAL};
 use gabion_protocol::messages::decode;
-use gabion_protocol::messages::master::{FileTime, HistoryPart};
+use gabion_protocol::messages::master::{FileTime, HistoryPart, Lead};
 
 use super::Removals;
 use super::comparison::{Comparison, Old, Replaces, above, all, is_old, known, rebase};
@@ -22,16 +22,17 @@ use crate::{Error, ErrorCode, FsPath, Ino, KeptIn, Metadata, Right};
 struct Place {
     root: FsPath,
     path: FsPath,
-    /// If the source has left this path, the revision of that rename. Later versions belong to other files.
-    until: Option<u64>,
+    /// If the source has left this path, the record of that rename. Later versions belong to other files.
+    former: Option<Lead>,
 }
 
 impl Place {
     fn own<'a>(&self, versions: &'a [Metadata]) -> &'a [Metadata] {
         // The marker that the rename itself has left is no removal.
         let is_later = |version: &&Metadata| {
-            self.until
-                .is_some_and(|until| changed(version) + u64::from(is_marker(version)) > until)
+            self.former
+                .as_ref()
+                .is_some_and(|former| changed(version) + u64::from(is_marker(version)) > former.until)
         };
         &versions[versions.iter().take_while(is_later).count()..]
     }
@@ -151,7 +152,7 @@ impl Comparison<'_> {
         let is_free = known(self.stat(&source).await)?.flatten().is_none();
         for place in known(self.places().await)?.unwrap_or_default() {
             let (directory, key) = self.key_of(&place);
-            if key.is_empty() || place.until.is_some() && !(is_free && place.path.name() == source.name()) {
+            if key.is_empty() || place.former.is_some() && !(is_free && place.path.name() == source.name()) {
                 continue;
             }
             let versions = self.versions_of_key(&directory, &key).await?;
@@ -165,8 +166,15 @@ impl Comparison<'_> {
                 .iter()
                 .all(|marker| !is_null(marker) || changed(marker) == changed(last));
             let is_later = marker.attribute(MARKER_OPERATION).is_some() && Some(changed(marker)) > rival;
-            if !is_kept || !is_later && (rival.is_some() || place.until.is_some()) {
+            if !is_kept || !is_later && (rival.is_some() || place.former.is_some()) {
                 break;
+            }
+            if let Some(former) = &place.former
+                && !self
+                    .has_lost(former, (None, existed_since_ms(marker)), &mut BTreeMap::new())
+                    .await?
+            {
+                continue;
             }
             let state = BTreeMap::from([(source.clone(), Some(stored(&place.root, &place.path, last, versions)?))]);
             self.aim(source).await?;
@@ -191,14 +199,15 @@ impl Comparison<'_> {
         continued: Option<&Undoing>,
     ) -> Result<Vec<Lost>, Error> {
         let mut places = self.places().await?;
-        if places.iter().all(|place| place.until.is_some()) {
+        if places.iter().all(|place| place.former.is_some()) {
             for root in self.versioned_below().await? {
-                let (path, until) = (root.clone(), None);
-                places.push(Place { root, path, until });
+                let (path, former) = (root.clone(), None);
+                places.push(Place { root, path, former });
             }
         }
-        let (mut removed, mut returned, force) = (Vec::new(), Vec::new(), self.options.force);
+        let (mut removed, mut returned, force) = (Vec::<Lost>::new(), Vec::new(), self.options.force);
         for place in &places {
+            let earlier = removed.len();
             let mut choose = |path: FsPath, versions: &[Metadata]| {
                 let versions = place.own(versions);
                 let whole = force && matches!(which, Removals::Last | Removals::With(_));
@@ -230,7 +239,7 @@ impl Comparison<'_> {
                 {
                     list.push(Lost {
                         old: stored(&place.root, &path, version, versions)?,
-                        path: match place.until {
+                        path: match place.former {
                             Some(_) => rebase(&path, &place.path, &self.source)?,
                             None => path,
                         },
@@ -254,6 +263,17 @@ impl Comparison<'_> {
             }
             if known(self.each_key(&directory, &key, choose).await)?.is_none() {
                 self.warn("versions keep the files that were removed there, and this key may not read those");
+            }
+            if let Some(former) = &place.former {
+                let mut verdicts = BTreeMap::new();
+                for lost in removed.split_off(earlier) {
+                    if self
+                        .has_lost(former, (lost.directory, lost.when.0), &mut verdicts)
+                        .await?
+                    {
+                        removed.push(lost);
+                    }
+                }
             }
         }
         self.follow_directories(which, &mut removed, &mut returned).await?;
@@ -337,11 +357,12 @@ impl Comparison<'_> {
                 for name in &mut names {
                     if name.until <= former.until && former.path.holds(&name.path) {
                         name.path = rebase(&name.path, &former.path, &root)?;
+                        name.depth = (name.depth + root.names().count()).saturating_sub(former.path.names().count());
                     }
                 }
             }
-            let (path, until) = (self.source.clone(), None);
-            places.push(Place { root, path, until });
+            let (path, former) = (self.source.clone(), None);
+            places.push(Place { root, path, former });
         }
         names.sort_by_key(|name| Reverse(name.until));
         for name in names {
@@ -349,8 +370,8 @@ impl Comparison<'_> {
                 && places.iter().all(|place| place.path != name.path)
                 && let Some((root, _)) = self.versioned_directory(&name.path).await?
             {
-                let (path, until) = (name.path, Some(name.until));
-                places.push(Place { root, path, until });
+                let (path, former) = (name.path.clone(), Some(name));
+                places.push(Place { root, path, former });
             }
         }
         Ok(places)
