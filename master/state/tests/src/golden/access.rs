@@ -208,7 +208,7 @@ fn s3_keys_keep_their_bytes() {
         number: 2,
     });
     let (key, number, revision) = (S3Key { scope, value, owner }, 3, 4);
-    let tenure = gabion_protocol::messages::master::Tenure::from([(5, (gabion_protocol::ids::Timeline(6), 7))]);
+    let tenure = gabion_protocol::messages::master::Tenure::from([(5, (Timeline(6), 7))]);
     let people = [(identity("a"), tenure.clone())].into();
     assert_eq!(hex(&TenureKey(identity("a")).encode()), "590261");
     assert_eq!(StoredTenure { tenure, since: 8 }.encode(), [1, 1, 5, 6, 7, 8]);

@@ -63,8 +63,8 @@ fn the_takeover_of_people_keeps_its_bytes() {
     use master::mirrors::Item;
     let (name, text) = ("k".to_owned(), Secret(vec![9]));
     let owner = master::S3Owner::Key { name, number: 2 };
-    let (role, id, ending) = (crate::keys::Role::Client, "a".to_owned(), (crate::ids::Timeline(5), 6));
-    let ann = crate::keys::Identity { role, id };
+    let (role, id, ending) = (Role::Client, "a".to_owned(), (Timeline(5), 6));
+    let ann = Identity { role, id };
     let items = [
         Item::HasPeople,
         Item::Delegate {
