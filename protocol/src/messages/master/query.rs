@@ -235,8 +235,8 @@ pub enum Query {
     /// `Response::LinkQuotas`.
     LinkQuotas {
         /// The file.
-        file: crate::ids::Ino,
+        file: Ino,
         /// A former content of it from the trash or from its versions, and the directory in which that is to be restored.
-        refill: Option<(crate::ids::Ino, crate::ids::Ino)>,
+        refill: Option<(Ino, Ino)>,
     },
 }
