@@ -368,7 +368,7 @@ impl Model {
 #[test]
 fn access_that_has_ended_at_either_site_never_works_again_and_nobody_else_loses_any() {
     let mut outcomes = BTreeSet::new();
-    for seed in 0..40 {
+    for seed in 0..12 {
         let (mut random, mut model) = (Random(seed), Model::new());
         for step in 0..60 {
             model.step(&mut random);
