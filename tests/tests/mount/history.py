@@ -246,7 +246,7 @@ def check():
         for row in rows(path):
             log.append(row["command"])
             subprocess.run(["bash", "-c", row["command"] + " -q"], check=True)
-            restored = os.readlink(local(path)).encode() if row["kind"] == "symlink" else gabion("cat", remote(path))
+            restored = os.readlink(local(path)).encode() if row["kind"] != "file" else gabion("cat", remote(path))
             assert restored == contents[row["bytes"]], (path, row, restored)
 
 

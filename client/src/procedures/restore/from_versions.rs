@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_protocol::access::hidden::{HIDDEN_PREFIX, VERSION_ORIGINAL, VERSIONS_LOST_UNTIL};
+use gabion_protocol::messages::master::split_version_position;
 use gabion_protocol::process::wall_ms;
 
 use super::comparison::{Comparison, Old, Origin, Replaces, above, filter, is_old, known};
@@ -74,16 +75,23 @@ pub(super) fn stored(root: &FsPath, path: &FsPath, version: &Metadata, versions:
 
 impl Comparison<'_> {
     pub(super) async fn with_version(&mut self, path: &FsPath, id: Option<VersionId>) -> Result<(), Error> {
-        // A symlink may have taken the place of the version's directory.
-        let literally = self.client.at(Ino::ROOT).no_symlinks();
-        let is_literal =
-            self.options.to.is_some() && id.is_some() && literally.find_version(path, id, filter()).await.is_ok();
-        let source = if is_literal {
-            path.clone()
-        } else {
-            self.resolve(path).await?
-        };
-        self.aim(source).await?;
+        let source = self.resolve(path).await;
+        // A symlink may have taken the place of the version's directory. The masters then prefer the path as it is written.
+        if source.as_ref().ok() != Some(path)
+            && self.options.to.is_some()
+            && let Ok((at, found)) = self.named.at(Ino::ROOT).find_version(path, id, filter()).await
+            && let Some((key, _)) = split_version_position(at.as_str())
+            && key
+                .trim_end_matches('/')
+                .replacen(&format!("/{VERSIONS_DIRECTORY}/"), "/", 1)
+                == path.as_str()
+            && id.is_some()
+            && !is_marker(&found)
+        {
+            self.aim(path.clone()).await?;
+            return self.add_version(&found, std::slice::from_ref(&found)).await;
+        }
+        self.aim(source?).await?;
         let versions = self.versions_of(&self.source).await?;
         let found = match id {
             Some(id) => {
