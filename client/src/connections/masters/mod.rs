@@ -205,7 +205,9 @@ impl Masters {
     fn derive(&self, fleet: MasterList, wait: Duration, terms: Terms) -> Arc<Self> {
         let (check, leases) = (Arc::clone(&self.check), Arc::clone(&self.leases));
         let write_clock = Arc::clone(&self.write_clock);
-        Self::with(fleet, check, leases, write_clock, self.dialer.clone(), wait, terms)
+        let derived = Self::with(fleet, check, leases, write_clock, self.dialer.clone(), wait, terms);
+        derived.is_upgraded.store(self.is_upgraded(), Ordering::Relaxed);
+        derived
     }
 
     fn with(
