@@ -110,6 +110,7 @@ def fresh():
 
 
 def move(source, target):
+    ever.add((remote(source), len(at(source).content)))
     os.rename(local(source), local(target))
     keep_versions([path for path, _ in walk(at(source), source)])
     if at(target):
@@ -245,7 +246,8 @@ def check():
     for path in dice.sample(files, min(len(files), 4)):
         for row in rows(path):
             log.append(row["command"])
-            subprocess.run(["bash", "-c", row["command"] + " -q"], check=True)
+            # An upload has no owner, and a restore asks what to do if the owner has changed.
+            subprocess.run(["bash", "-c", row["command"] + " -q --keep-owner"], check=True)
             restored = os.readlink(local(path)).encode() if row["kind"] != "file" else gabion("cat", remote(path))
             assert restored == contents[row["bytes"]], (path, row, restored)
 
