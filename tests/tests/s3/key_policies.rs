@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use gabion_tests::s3::{Gateway, Key};
 use serde_json::{Value, json};
-use zip::DateTime;
 use zip::write::{SimpleFileOptions, ZipWriter};
+use zip::{DateTime, ZipArchive};
 
 use super::{admitted, begin_upload, complete, copy, delete_many, put, put_policy, start, start_alone, statement};
 
@@ -145,11 +145,13 @@ fn export(path: &Path, of_ann: &str) -> PathBuf {
 /// Writes an archive that MinIO has exported on this `day` of a month.
 fn write_archive(path: &Path, files: &Value, day: u8) -> PathBuf {
     let time = DateTime::from_date_and_time(2026, 1, day, 0, 0, 0).unwrap();
-    let options = SimpleFileOptions::default().last_modified_time(time);
-    let mut archive = ZipWriter::new(std::fs::File::create(path).unwrap());
-    for (name, content) in files.as_object().unwrap() {
+    let options = SimpleFileOptions::default()
+        .last_modified_time(time)
+        .unix_permissions(0o600);
+    let mut archive = ZipWriter::new_stream(std::fs::File::create(path).unwrap());
+    for name in "policies users groups svcaccts user_mappings group_mappings".split(' ') {
         archive.start_file(format!("iam-assets/{name}.json"), options).unwrap();
-        write!(archive, "{content}").unwrap();
+        write!(archive, "{}", files[name]).unwrap();
     }
     archive.finish().unwrap();
     path.to_owned()
@@ -335,6 +337,29 @@ fn an_import_brings_back_no_key_that_has_ended() {
     import(5, "enabled", &["--allow-older"]).ok();
     import(6, "disabled", &[]).ok();
     assert_eq!(readers(), "ann bob");
+
+    // An old archive gets a new time when somebody packs it again.
+    assert_eq!(import(1, "enabled", &[]).code(), 2);
+    let mut old = ZipArchive::new(std::fs::File::open(cluster.scratch("iam.zip")).unwrap()).unwrap();
+    let repacked = cluster.scratch("repacked.zip");
+    let mut new = ZipWriter::new(std::fs::File::create(&repacked).unwrap());
+    let time = DateTime::from_date_and_time(2026, 1, 20, 0, 0, 0).unwrap();
+    for index in 0..old.len() {
+        let mut file = old.by_index(index).unwrap();
+        let options = file.options().last_modified_time(time);
+        new.start_file(file.name().unwrap().into_owned(), options).unwrap();
+        std::io::copy(&mut file, &mut new).unwrap();
+    }
+    new.finish().unwrap();
+    let refused = s3.keys().args(["import", "--apply"]).arg(&repacked).run();
+    assert!(refused.to_string().contains("packed again"), "{refused}");
+    assert_eq!(readers(), "ann bob");
+
+    // An import that changes nothing supersedes the earlier archives too.
+    for day in [7, 9] {
+        import(day, "enabled", &[]).ok();
+    }
+    assert_eq!(import(8, "enabled", &[]).code(), 2);
 }
 
 #[test]

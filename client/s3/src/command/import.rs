@@ -3,7 +3,7 @@
 //! Invariants:
 //! * After a successful run, no key from that MinIO works unless its account works there.
 //! * A key that has ended returns only if the operator asks for it. For that, the masters remember the names that keys have had at any root.
-//! * An older archive does not undo what a newer one has changed, unless the operator asks for it.
+//! * An archive that may be older than an imported one changes nothing, unless the operator asks for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -15,7 +15,7 @@ use gabion_protocol::output::note;
 use serde::Serialize;
 use serde_json::json;
 
-use crate::access::keys::minio::{self, Account, Archive, Omission};
+use crate::access::keys::minio::{self, Account, Omission};
 use crate::access::keys::{AccessKey, Imported, KeyStore};
 use crate::command::args::ImportKeys;
 use crate::store;
@@ -57,6 +57,15 @@ impl Plan<'_> {
     fn newer_export<'a>(&self, key: &'a AccessKey) -> Option<&'a String> {
         let exported = &key.imported.as_ref()?.exported;
         (self.is_from_source(key) && *exported > self.exported).then_some(exported)
+    }
+
+    /// Returns whether `key` must get the time of this archive, although nothing else about it changes.
+    fn needs_date(&self, key: &AccessKey) -> bool {
+        let mut imports = self.keys.values().filter_map(|key| key.imported.as_ref());
+        let is_this =
+            |imported: &Imported| imported.source == self.options.source && imported.exported == self.exported;
+        // A time from a wrong clock must not hold up the later imports. One key with this time is enough to refuse the earlier archives.
+        self.newer_export(key).is_some() || key.guest.is_none() && !imports.any(is_this)
     }
 
     /// Returns what happens to `account`, and the key to store for it.
@@ -115,8 +124,7 @@ impl Plan<'_> {
                     notes.push("its policy was replaced here, and stays as it is".to_owned());
                 }
                 match new == self.dated(old.clone()) {
-                    // A time from a wrong clock must not hold up the later imports too.
-                    true => ("keep", self.newer_export(old).map(|_| new)),
+                    true => ("keep", self.needs_date(old).then_some(new)),
                     false => ("update", Some(new)),
                 }
             }
@@ -196,31 +204,33 @@ pub(super) async fn run(
 ) -> Result<(), Failure> {
     let (archive, apply) = (&options.archive, options.apply);
     let file = File::open(archive).map_err(|error| Failure::local("read", archive.display(), &error))?;
-    let Archive { exported, accounts } = minio::parse(file, options.root_user.clone()).map_err(|why| {
+    let export = minio::parse(file, options.root_user.clone()).map_err(|why| {
         let help = "create the archive with `mc admin cluster iam export ALIAS`";
         Failure::usage(format!("cannot read {}: {why}", archive.display()), help)
     })?;
     let mut plan = Plan {
         options,
-        exported,
+        exported: export.exported,
         keys: keys.all().await?,
         used_names: keys.used_names().await?,
     };
-    let newest = plan.keys.values().filter_map(|key| plan.newer_export(key)).max();
-    if let Some(newest) = newest.filter(|_| !options.allow_older) {
-        let message = format!(
-            "{} is older than the archive from {newest} that was already imported",
-            archive.display()
-        );
-        let help = "export the accounts again, or add --allow-older to bring back their earlier secrets and rights";
-        return Err(Failure::usage(message, help));
-    }
     let imported = BTreeSet::from_iter(
         plan.keys
             .values()
             .filter(|key| plan.is_from_source(key))
             .map(|key| key.name.clone()),
     );
+    let doubt = match plan.keys.values().filter_map(|key| plan.newer_export(key)).max() {
+        Some(newest) => Some(format!("is older than the archive from {newest}")),
+        None => (export.is_repacked && !imported.is_empty())
+            .then(|| "was packed again after its export, so it may be older than the archive".to_owned()),
+    };
+    if let Some(doubt) = doubt.filter(|_| !options.allow_older) {
+        let message = format!("{} {doubt} that was already imported", archive.display());
+        let help = "export the accounts again, or add --allow-older to bring back their earlier secrets and rights";
+        return Err(Failure::usage(message, help));
+    }
+    let accounts = export.accounts;
     let present = BTreeSet::from_iter(accounts.iter().map(|account| account.name.clone()));
     let (mut outcomes, mut has_changed) = (Vec::new(), false);
     for name in imported.difference(&present) {

@@ -140,7 +140,8 @@ impl Gateway {
             accounts.iter().map(|(user, service)| entry(user, service)).collect()
         };
         let statement = json!({ "Effect": "Allow", "Action": ["s3:ListBucket"], "Resource": ["arn:aws:s3:::*"] });
-        let mut archive = zip::ZipWriter::new(std::io::Cursor::new(Vec::new()));
+        let mut bytes = Vec::new();
+        let mut archive = zip::ZipWriter::new_stream(&mut bytes);
         for (name, content) in [
             (
                 "policies",
@@ -168,16 +169,14 @@ impl Gateway {
         ] {
             let started = archive.start_file(
                 format!("iam-assets/{name}.json"),
-                zip::write::SimpleFileOptions::default(),
+                zip::write::SimpleFileOptions::default().unix_permissions(0o600),
             );
             started.expect("the archive is in memory");
             serde_json::to_writer(&mut archive, &content).expect("the archive is in memory");
         }
-        let (file, bytes) = (
-            format!("{ROOT}accounts.zip"),
-            archive.finish().expect("the archive is in memory"),
-        );
-        std::fs::write(&file, bytes.into_inner()).expect("the archive can be written");
+        archive.finish().expect("the archive is in memory");
+        let file = format!("{ROOT}accounts.zip");
+        std::fs::write(&file, bytes).expect("the archive can be written");
         // The command fails if it leaves an account out.
         self.manage_keys(&["import", &file, "--apply"]).await;
     }

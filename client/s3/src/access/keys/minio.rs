@@ -18,11 +18,15 @@ use crate::documents::json_input;
 
 /// The most bytes of one file in the archive.
 const FILE_BYTES_MAX: u64 = 64 << 20;
+/// The entry that dates the archive.
+const USERS: &str = "iam-assets/users.json";
 
 /// What MinIO has exported.
 pub(crate) struct Archive {
     /// The time of the export, as `YYYY-MM-DD hh:mm:ss`. An archive without one has an empty text, so it counts as the oldest.
     pub(crate) exported: String,
+    /// Whether another program has packed the files again. They can then be much older than [`Self::exported`].
+    pub(crate) is_repacked: bool,
     /// The users, and then the service accounts.
     pub(crate) accounts: Vec<Account>,
 }
@@ -105,12 +109,15 @@ pub(crate) fn parse(archive: impl Read + Seek, root_user: Option<String>) -> Res
     let services = services
         .iter()
         .map(|(name, service)| export.service_account(name, service));
-    let time = archive
-        .by_name("iam-assets/users.json")
-        .ok()
-        .and_then(|file| file.last_modified());
+    let index = archive.index_for_name(USERS);
+    let file = archive.by_name(USERS).map_err(|error| error.to_string())?;
+    // MinIO streams the users as its second entry, and makes that private.
+    let is_original = index == Some(1)
+        && file.flags().is_using_data_descriptor()
+        && file.unix_mode().is_some_and(|mode| mode & 0o777 == 0o600);
     Ok(Archive {
-        exported: time.map(|time| time.to_string()).unwrap_or_default(),
+        exported: file.last_modified().map(|time| time.to_string()).unwrap_or_default(),
+        is_repacked: !is_original,
         accounts: users.chain(services).collect(),
     })
 }

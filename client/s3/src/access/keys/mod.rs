@@ -96,7 +96,7 @@ pub(crate) struct Imported {
     pub(crate) has_own_policy: bool,
     /// The account's expiry. If the key has another, it was set here.
     pub(crate) expires_ms: Option<i64>,
-    /// The [time of the archive](minio::Archive::exported) that has last changed the key, or has found it disabled.
+    /// The [time of the archive](minio::Archive::exported) that has last changed the key, or of a later one.
     #[serde(default)]
     pub(crate) exported: String,
 }
