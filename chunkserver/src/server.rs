@@ -87,8 +87,7 @@ impl Server {
         }
         let boot = store.identity().boot;
         let incarnation = Incarnation::random();
-        let tls = TlsPolicy::default();
-        tls.learn(store.tls_setting().await);
+        let tls = TlsPolicy::starting_with(store.tls_setting().await);
         // The masters must know which root key the key is from. Peers ask for this server by its name alone.
         let identity = match key.holder {
             KeyOwner::One(identity) => identity,

@@ -171,13 +171,22 @@ enum Answered {
     Cut,
 }
 
-/// Passes frames on; `asked` sees each request, `answer` decides about each answer.
+/// The byte with which a TLS handshake begins.
+pub const TLS_FIRST_BYTE: u8 = 0x16;
+
+/// Passes frames on; `asked` sees each request, `answer` decides about each answer. The encrypted connection on which a process
+/// learns that the mode is `off` passes unread.
 async fn forward(
-    client: TcpStream,
-    server: TcpStream,
+    mut client: TcpStream,
+    mut server: TcpStream,
     mut asked: impl FnMut(&Frame),
     mut answer: impl FnMut(Frame) -> Answered,
 ) {
+    let mut first = [0];
+    if client.peek(&mut first).await.is_ok() && first == [TLS_FIRST_BYTE] {
+        let _ = tokio::io::copy_bidirectional(&mut client, &mut server).await;
+        return;
+    }
     let codec = || FrameCodec::new(FrameLimits::FULL);
     let (client_read, client_write) = client.into_split();
     let (server_read, server_write) = server.into_split();
@@ -400,6 +409,37 @@ where
             });
         }
     });
+}
+
+/// Forwards what comes to `listen` to `target`, and returns a record of the bytes that are sent to `target`.
+///
+/// # Panics
+/// If it cannot listen there.
+#[must_use]
+pub fn overhear(runtime: &Runtime, listen: &str, target: &str) -> Arc<Mutex<Vec<u8>>> {
+    let heard = Arc::new(Mutex::new(Vec::new()));
+    let record = Arc::clone(&heard);
+    stand_before(runtime, listen, target, move |mut client, mut server| {
+        let record = Arc::clone(&record);
+        async move {
+            let ((mut client_read, mut client_write), (mut server_read, mut server_write)) =
+                (client.split(), server.split());
+            let up = async {
+                let mut buffer = vec![0; 64 << 10];
+                while let Ok(read @ 1..) = client_read.read(&mut buffer).await {
+                    record.lock().extend_from_slice(&buffer[..read]);
+                    if server_write.write_all(&buffer[..read]).await.is_err() {
+                        return;
+                    }
+                }
+            };
+            tokio::select! {
+                () = up => {}
+                _ = tokio::io::copy(&mut server_read, &mut client_write) => {}
+            }
+        }
+    });
+    heard
 }
 
 /// The way to a server, whose connections break when a test says so.

@@ -8,6 +8,7 @@ use gabion_protocol::config::{self, Size, Span};
 use gabion_protocol::ids::ClusterId;
 use gabion_protocol::keys::{Identity, KeyFile, KeyFileError, KeyOwner, Role};
 use gabion_protocol::net::TlsPolicy;
+use gabion_protocol::tls::TlsSetting;
 use gabion_protocol::{ErrorCode, WireError};
 use serde::Deserialize;
 
@@ -132,7 +133,7 @@ impl DiskCacheConfig {
 #[serde(try_from = "String")]
 #[non_exhaustive]
 pub enum ClientTls {
-    /// As the cluster's TLS mode says.
+    /// Until the client knows the cluster's TLS mode, and then as the mode says.
     #[default]
     Auto,
     /// Always. The client sends nothing without TLS, and fails if a server does not support it.
@@ -142,7 +143,7 @@ pub enum ClientTls {
 impl ClientTls {
     pub(crate) fn policy(self) -> TlsPolicy {
         match self {
-            Self::Auto => TlsPolicy::default(),
+            Self::Auto => TlsPolicy::starting_with(TlsSetting::UNSET),
             Self::Require => TlsPolicy::insisting(),
         }
     }

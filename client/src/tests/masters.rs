@@ -110,6 +110,8 @@ async fn a_client_with_spare_connections_needs_no_handshake_for_a_new_leader() {
     let cluster = Cluster::start(3, 0).await;
     let config = crate::Config {
         masters: vec![cluster.addresses[0].replace("127.0.0.1", "localhost")],
+        // Otherwise the client replaces its first connection, because the mode is `off`.
+        tls: crate::ClientTls::Require,
         ..cluster.config()
     };
     let client = Client::connect(config).await.unwrap();

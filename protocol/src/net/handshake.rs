@@ -206,7 +206,8 @@ async fn client_handshake(
     dialer: &Dialer,
     mode: Mode,
 ) -> Result<Connection, WireError> {
-    let link = Link::dial(socket, address, dialer.tls.knowledge().dials_tls()).await?;
+    let has_dialed_tls = dialer.tls.knowledge().dials_tls();
+    let link = Link::dial(socket, address, has_dialed_tls).await?;
     let (link, address, relay) = match mode {
         Mode::Direct | Mode::FullSize | Mode::Early | Mode::EarlyIfFar => (link, address.to_owned(), None),
         Mode::Relayed => {
@@ -230,6 +231,7 @@ async fn client_handshake(
     let setup = Setup {
         side: Side::Dialer,
         policy: dialer.tls.clone(),
+        has_dialed_tls,
         is_master: dialer.identity.role == Role::Master,
         // The key proves the role that was dialled, not the one that the peer names.
         is_peer_master: dialer.target.role == Role::Master,
@@ -388,6 +390,7 @@ async fn server_handshake<T>(
     let setup = Setup {
         side: Side::Acceptor,
         policy: acceptor.tls.clone(),
+        has_dialed_tls: false,
         is_master: acceptor.identity.role == Role::Master,
         is_peer_master: identity.role == Role::Master,
         awaits_welcome: false,

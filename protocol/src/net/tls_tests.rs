@@ -48,6 +48,39 @@ async fn the_mode_or_the_dialer_turns_tls_on() {
     }
 }
 
+/// Connects `client` to `master`, and makes one call. Returns whether that was encrypted, and whether the connection is retired.
+async fn call(client: &Dialer, master: &Acceptor) -> (bool, bool) {
+    let (dialed, accepted) = meet(client, master).await;
+    let (dialed, (accepted, mut incoming)) = (dialed.unwrap(), accepted.unwrap());
+    let serve = async {
+        let stream = incoming.recv().await.unwrap().stream;
+        accepted
+            .answer(Kind::MasterResponse, stream, &Ok(7u8), Bytes::new())
+            .await
+    };
+    let call = dialed.call::<_, u8>(Kind::MasterRequest, &0u8, Bytes::new(), HANG_TIMEOUT);
+    tokio::try_join!(call, serve).unwrap();
+    (dialed.peer().is_encrypted, dialed.is_retired())
+}
+
+#[gabion_simulated_kernel::test]
+async fn a_dialer_uses_tls_until_a_master_that_knows_the_mode_has_answered() {
+    let cautious = acceptor();
+    cautious.tls.be_cautious();
+    for (master, is_off) in [
+        (acceptor(), true),
+        (master(Off), true),
+        (master(Require), false),
+        (cautious, false),
+    ] {
+        let mut client = dialer(client_key());
+        client.tls = TlsPolicy::starting_with(TlsSetting::UNSET);
+        assert_eq!(call(&client, &master).await, (true, is_off));
+        // This master never asks for TLS, so only the dialer decides.
+        assert_eq!(call(&client, &acceptor()).await.0, !is_off);
+    }
+}
+
 /// Lets a dialer reach `master` through a relay, which passes the handshake on after `alter` has changed the hello. With
 /// `with_tls` the relay speaks TLS to both ends. Returns the dialer's error.
 async fn through_relay(master: &Acceptor, with_tls: bool, alter: fn(&mut Hello)) -> Option<WireError> {

@@ -43,7 +43,7 @@ pub struct TlsSetting {
 }
 
 impl TlsSetting {
-    /// The setting of a cluster whose mode was never set. It is neither sent nor stored.
+    /// The setting of a cluster whose mode was never set. It is not stored, and masters normally announce it by silence.
     pub const UNSET: Self = Self {
         mode: TlsMode::Off,
         timeline: Timeline::FIRST,

@@ -8,6 +8,7 @@ use std::path::Path;
 use gabion_protocol::tls::{TlsMode, TlsSetting};
 use gabion_tests::command::Tool;
 use gabion_tests::load::Load;
+use gabion_tests::proxy::{TLS_FIRST_BYTE, overhear};
 use gabion_tests::skip::{missing, skip};
 use gabion_tests::{Cluster, DEADLINE, MIB, content, scaled, until};
 use rustix::process::Signal;
@@ -40,7 +41,7 @@ fn await_stored(cluster: &Cluster, mode: TlsMode) {
     }
 }
 
-/// Returns whether `master` makes a peer use TLS that does not know the mode.
+/// Returns whether `master` makes a peer use TLS that begins without it.
 fn asks_for_tls(cluster: &Cluster, master: &str) -> bool {
     let dialed = until(&format!("{master} answers"), DEADLINE, || {
         cluster.dial(master, DEADLINE).ok()
@@ -140,11 +141,41 @@ fn servers_remember_the_mode_while_no_leader_exists() {
     let (socket, _) = until("c1 connects", DEADLINE, || listener.accept().ok());
     let mut first = [0];
     socket.peek(&mut first).unwrap();
-    assert_eq!(first, [0x16], "a TLS handshake begins with this byte");
+    assert_eq!(first, [TLS_FIRST_BYTE]);
     drop((socket, listener));
 
     cluster.start("m2");
     assert!(asks_for_tls(&cluster, "m2"));
+}
+
+#[test]
+fn a_listener_sees_the_name_of_a_key_only_if_the_mode_is_off() {
+    const NAME: &str = "name-of-the-key";
+    for mode in [TlsMode::Require, TlsMode::Off] {
+        let mut cluster = Cluster::plan().masters(1).tls(mode).prepare();
+        let mut records = Vec::new();
+        for (number, server) in (0..).zip(servers(&cluster)) {
+            let listen = cluster.spare_address(number);
+            cluster.advertise(&server, &listen);
+            records.push(overhear(cluster.runtime(), &listen, &cluster.node(&server).address));
+        }
+        cluster.start_all();
+        cluster.wait_ready();
+        let (key, master) = (cluster.issue("client", NAME, "named.key"), cluster.spare_address(0));
+        let gabion = || cluster.gabion().args(["--masters", &master, "--key-file"]).arg(&key);
+        round_trip(gabion, "/file", &content::bytes(1, MIB));
+        let sightings = records.iter().map(|record| {
+            let record = record.lock();
+            record.windows(NAME.len()).any(|bytes| bytes == NAME.as_bytes())
+        });
+        let sightings = Vec::from_iter(sightings);
+        let seen = [sightings[0], sightings[1..].contains(&true)];
+        assert_eq!(
+            seen,
+            [mode == TlsMode::Off; 2],
+            "at the master and the chunkservers, in the mode {mode}"
+        );
+    }
 }
 
 /// Captures the traffic on the cluster's own ports while a client stores and reads files that have `name` in their names and

@@ -40,6 +40,8 @@ pub(in crate::net) enum Side {
 pub(in crate::net) struct Setup {
     pub(in crate::net) side: Side,
     pub(in crate::net) policy: TlsPolicy,
+    /// Whether this process has begun the connection with TLS, without being asked to.
+    pub(in crate::net) has_dialed_tls: bool,
     /// Whether this process is a master, and so tells its peer the TLS mode.
     pub(in crate::net) is_master: bool,
     /// Whether the peer is a master, and so may tell this process the TLS mode.

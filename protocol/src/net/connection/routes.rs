@@ -26,7 +26,11 @@ pub(super) struct Routes {
 
 impl Routes {
     pub(super) async fn read_all(&self, mut reader: FrameReader<ReadHalf>) -> Result<(), FrameError> {
+        let mut is_first = true;
         while let Some(frame) = reader.next(FrameLimits::FULL).await? {
+            if std::mem::take(&mut is_first) && frame.kind != Kind::TlsSetting {
+                self.update_policy(TlsPolicy::note_silence);
+            }
             let is_large = frame.payload.len() >= LARGE_BYTES;
             if matches!(
                 frame.kind,
@@ -58,9 +62,9 @@ impl Routes {
             shared.retired.cancel();
         }
         if frame.kind == Kind::TlsSetting
-            && let (Some(policy), Ok(setting)) = (&self.learner, decode(&frame.message))
+            && let Ok(setting) = decode(&frame.message)
         {
-            policy.learn(setting);
+            self.update_policy(|policy| policy.learn(setting));
         }
         if frame.kind == Kind::TimesRequest
             && let Some(shared) = self.shared.upgrade()
@@ -73,6 +77,22 @@ impl Routes {
             };
             // The reader must not wait. If the queue is full, the peer gets no figures.
             let _ = shared.queue.try_send(answer);
+        }
+    }
+
+    /// Applies what a trusted peer has said about the mode. If that turns TLS off, a dialer retires the connection before it
+    /// delivers another answer, so that the next request follows the mode.
+    fn update_policy(&self, update: impl FnOnce(&TlsPolicy)) {
+        let Some(policy) = &self.learner else {
+            return;
+        };
+        let has_wanted_tls = self.ours == 1 && policy.knowledge().dials_tls();
+        update(policy);
+        if has_wanted_tls
+            && !policy.knowledge().dials_tls()
+            && let Some(shared) = self.shared.upgrade()
+        {
+            shared.retired.cancel();
         }
     }
 

@@ -19,9 +19,13 @@ pub(super) fn follow_policy(shared: &Arc<Shared>, setup: Setup) -> impl Future<O
     let announces = setup.is_master && is_encrypted;
     let mut changes = setup.policy.subscribe();
     let mut known = *changes.borrow_and_update();
-    if announces && known.setting != TlsSetting::UNSET {
+    let mut has_wanted_tls = setup.has_dialed_tls;
+    // A master that does not know the mode sends an empty notice, because silence means that the mode was never set.
+    let announce =
+        |setting: Option<TlsSetting>| notice(Kind::TlsSetting, setting.as_ref().map(encode).unwrap_or_default());
+    if announces && known.announcement() != Some(TlsSetting::UNSET) {
         // The queue is still empty, so the peer knows the mode before it receives anything else.
-        let _ = shared.queue.try_send(notice(Kind::TlsSetting, encode(&known.setting)));
+        let _ = shared.queue.try_send(announce(known.announcement()));
     }
     async move {
         let send = async |outgoing| {
@@ -47,17 +51,17 @@ pub(super) fn follow_policy(shared: &Arc<Shared>, setup: Setup) -> impl Future<O
                     let _ = tokio::time::timeout(RETIREMENT, asked).await;
                     return closed.cancel();
                 }
+                (Side::Dialer, true) if known.dials_tls() => has_wanted_tls = true,
+                // If only the acceptor has wanted TLS, a new connection would be no different.
+                (Side::Dialer, true) if has_wanted_tls => retired.cancel(),
                 _ => {}
             }
             if changes.changed().await.is_err() {
                 return;
             }
             let before = std::mem::replace(&mut known, *changes.borrow_and_update());
-            if announces && known.setting != before.setting {
-                send(notice(Kind::TlsSetting, encode(&known.setting))).await;
-            }
-            if setup.side == Side::Dialer && before.dials_tls() && !known.dials_tls() {
-                retired.cancel();
+            if announces && known.announcement() != before.announcement() {
+                send(announce(known.announcement())).await;
             }
         }
     }
