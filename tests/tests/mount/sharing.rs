@@ -201,6 +201,23 @@ fn fail_direct_writes(cluster: &Cluster, mount: &Mount, may_inspect: bool) {
         one.run("ftruncate(f, 1)");
         other.run("assert path.read_bytes() == b'a'");
     }
+
+    // The kernel's length is in no answer to a lookup: it has added an append, or has opened the file without its name.
+    other.run("path = Path('appended'); path.write_bytes(b'a' * 100)");
+    one.run("f = open('appended', O_RDWR | O_DIRECT); g = open('appended', O_WRONLY | O_APPEND)");
+    other.run("truncate(path, 1)");
+    one.run("write(g, b'b'); fsync(g)");
+    one.fails(unreadable, "EFAULT");
+    other.run("assert path.read_bytes() == b'ab'");
+
+    other.run("path = Path('reopened'); path.write_bytes(b'a' * 100)");
+    one.run("h = open('reopened', O_PATH)");
+    other.run("truncate(path, 1)");
+    one.run("chmod(f'/proc/self/fd/{h}', 0o600); assert fstat(h).st_size == 1");
+    other.run("g = open(path, O_WRONLY | O_APPEND); write(g, b'b'); close(g)");
+    one.run("f = open(f'/proc/self/fd/{h}', O_RDWR | O_DIRECT)");
+    one.fails(unreadable, "EFAULT");
+    other.run("assert path.read_bytes() == b'ab'");
 }
 
 #[test]

@@ -234,11 +234,19 @@ impl Handle {
 
     /// Returns whether a truncation may come from the kernel, and not from the program of `thread`. If a direct write fails to extend a
     /// file, the kernel cuts it to the length that this machine knows. The request is the same as that of `ftruncate`, and the write
-    /// may have failed before it reached the mount.
-    pub(crate) async fn may_be_rollback(&self, thread: Option<u32>) -> bool {
-        match Box::pin(SystemCall::of(thread)).await {
-            Some(call) => call.number != libc::SYS_ftruncate,
-            None => self.may_roll_back.load(Ordering::Relaxed),
+    /// may have failed before it reached the mount. Fails with `EIO` if the thread is known to be writing.
+    pub(crate) async fn may_be_rollback(&self, thread: Option<u32>) -> Result<bool> {
+        match Box::pin(SystemCall::of(thread)).await.map(|call| call.number) {
+            Some(
+                libc::SYS_write
+                | libc::SYS_writev
+                | libc::SYS_pwrite64
+                | libc::SYS_pwritev
+                | libc::SYS_pwritev2
+                | libc::SYS_io_submit,
+            ) => Err(Errno::EIO),
+            Some(number) => Ok(number != libc::SYS_ftruncate),
+            None => Ok(self.may_roll_back.load(Ordering::Relaxed)),
         }
     }
 

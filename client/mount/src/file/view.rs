@@ -26,7 +26,7 @@ pub(super) struct View {
     /// The length that the kernel has last asked for and got.
     told_length: u64,
     /// The least and the greatest length that the kernel may have, if it may have missed a change of the length.
-    missed: Option<(u64, u64)>,
+    pub(super) missed: Option<(u64, u64)>,
     /// When the masters were asked for the attributes that the kernel may be relying on.
     told: Option<Instant>,
     /// `None` if every edit is stored.
@@ -197,7 +197,6 @@ impl View {
     pub(super) fn looked_up(&mut self, length: u64) {
         if length != self.told_length {
             self.mark_stale(0);
-            self.miss(length);
             self.has_shrunk = self.length() < length;
             (self.told_length, self.told) = (length, None);
         }
@@ -267,6 +266,10 @@ impl View {
         if matches!(edit, Edit::Append(_)) {
             // Appends pass the kernel's pages by, and the last of those ends in zeros.
             self.mark_stale(before);
+            // The kernel adds them to its own length.
+            if let Some((_, greatest)) = &mut self.missed {
+                *greatest = greatest.saturating_add(length - before);
+            }
         }
         // Whatever the edit replaces or cuts off may have been a hole.
         let lost = before + edit.data_bytes() as u64;

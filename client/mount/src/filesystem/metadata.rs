@@ -30,7 +30,10 @@ impl Filesystem {
         let stat = self.stat(node).await?;
         match self.files.get(node) {
             Some(file) => Ok(file.stat_for_kernel(reader).await),
-            None => Ok(stat),
+            None => {
+                self.context.cache.showed_length(&stat);
+                Ok(stat)
+            }
         }
     }
 
@@ -160,7 +163,7 @@ impl Filesystem {
                 Some(number) => self.handles.get(number)?,
                 None => self.handle(node, OFlag::O_WRONLY, caller).await?.into(),
             });
-            let may_be_rollback = !is_by_path && handle.may_be_rollback(caller.thread).await;
+            let may_be_rollback = !is_by_path && handle.may_be_rollback(caller.thread).await?;
             if !may_be_rollback || Box::pin(self.check_doubtful_truncation(node, &handle.file, length)).await? {
                 let options = EditOptions {
                     drops_privileges,

@@ -138,7 +138,14 @@ impl Filesystem {
             answers => answers?,
         };
         self.check_past(&found, READ, caller).await?;
+        // No lookup precedes an `open` through a bind mount or `/proc`.
+        let is_length_tracked = self.context.cache.shown_length(node) == Some(found.entry.length)
+            || self.context.history.has_pages(node, found.generation)
+            || self.files.get(node).is_some();
         let file = self.files.open(&self.context, node, &found, asked)?;
+        if !is_length_tracked {
+            file.doubt_kernel_length();
+        }
         file.learn(found, asked, reader);
         Ok(Handle::new(file, flags, user))
     }

@@ -76,6 +76,8 @@ impl Kind {
 struct Entry {
     answer: Answer,
     lookup: Option<Lookup>,
+    /// The length that the kernel has last got, unless the file was opened afterwards.
+    shown_length: Option<u64>,
     /// The answer from which the kernel last got an ACL.
     acl_source: Option<Arc<Metadata>>,
 }
@@ -118,6 +120,7 @@ impl State {
         let new = || Entry {
             answer: Answer::outdated(Arc::clone(metadata), last_change, Instant::now()),
             lookup: None,
+            shown_length: None,
             acl_source: None,
         };
         match self.open.get_mut(&node) {
@@ -224,6 +227,7 @@ impl Cache {
 
     /// Records that the kernel gets `found` for a lookup of `name` in `directory`.
     pub(crate) fn looked_up(&self, directory: Node, name: &str, found: &Stat) {
+        self.showed_length(found);
         self.state.lock().get_or_add(found.node, &found.metadata).lookup = Some(Lookup {
             directory,
             name: name.into(),
@@ -231,6 +235,11 @@ impl Cache {
             answered: Instant::now(),
             lifetime: found.lifetime,
         });
+    }
+
+    /// Records that the kernel gets the length of `found`.
+    pub(crate) fn showed_length(&self, found: &Stat) {
+        self.state.lock().get_or_add(found.node, &found.metadata).shown_length = Some(found.metadata.entry.length);
     }
 
     /// Records that the kernel gets an ACL of `node` from `found`, or learns that it has none.
@@ -257,6 +266,7 @@ impl Cache {
         let entry = Entry {
             answer: answer.clone(),
             lookup,
+            shown_length: None,
             acl_source,
         };
         state.open.insert(node, entry);
@@ -326,6 +336,11 @@ impl Cache {
     /// Returns the answer that was last passed to [`Self::showed_acl`].
     pub(crate) fn acl_source(&self, node: Node) -> Option<Arc<Metadata>> {
         self.state.lock().get(node)?.acl_source.clone()
+    }
+
+    /// Returns the length that the kernel has got for `node` since its last `open`.
+    pub(crate) fn shown_length(&self, node: Node) -> Option<u64> {
+        self.state.lock().get(node)?.shown_length
     }
 
     pub(crate) fn recent_lookup(&self, node: Node) -> Option<Lookup> {

@@ -264,6 +264,11 @@ impl OpenFile {
         stat
     }
 
+    /// Records that the kernel may have any length for the file.
+    pub(crate) fn doubt_kernel_length(&self) {
+        self.state().view.missed = Some((0, u64::MAX));
+    }
+
     /// Returns whether the kernel may wrongly take `length` for that of the file.
     pub(crate) fn may_kernel_assume(&self, length: u64) -> bool {
         self.state().view.may_kernel_assume(length)
