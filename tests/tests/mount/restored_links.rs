@@ -59,3 +59,26 @@ fn a_restore_is_refused_exactly_if_the_quota_of_another_name_would_stop_it() {
         run(&format!(r#"{restore}; [ "{both}" = 'first other' ]"#));
     }
 }
+
+#[test]
+fn a_restore_needs_room_for_a_linked_file_in_a_quota_that_leaves_the_trash() {
+    needs!();
+    let cluster = Cluster::plan().masters(1).start();
+    let mount = Mount::start(&cluster, &[]);
+    for (top, (limited, bytes)) in [("q", "11"), ("q/s", "11"), ("q/s", "12")].into_iter().enumerate() {
+        let run = |script: &str| mount.run(&format!("top=/{top}; mkdir -p $M$top; cd $M$top; {script}"));
+        run("mkdir -p q/s; echo first > a; ln a q/s; : > a; echo other > q/s/b");
+        let path = format!("/{top}/{limited}");
+        cluster
+            .operator()
+            .args(["quota", "set", path.as_str(), "--bytes", bytes])
+            .run()
+            .ok();
+        run("gabion rm -r $top/q");
+        let restore = "gabion trash restore -r --all --force $top";
+        match bytes {
+            "11" => run(&format!("fails quota {restore}; fails NOT_FOUND gabion ls $top/q")),
+            _ => run(&format!("{restore}; [ $(gabion cat $top/q/s/a) = first ]")),
+        };
+    }
+}

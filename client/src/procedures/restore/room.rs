@@ -54,6 +54,8 @@ struct Quota {
     usage: QuotaUse,
     /// The existing directories that it covers; `None` if its own directory comes back from the trash.
     directories: Option<BTreeSet<Ino>>,
+    /// How many names of each file come back with its directory. The masters count only those outside the trash.
+    names: BTreeMap<File, u64>,
 }
 
 /// Refuses steps that exceed a quota, or that change a directory which is read-only.
@@ -146,6 +148,33 @@ async fn list(of: &Comparison<'_>, directory: Ino, is_trashed: bool) -> Result<V
     of.list((directory, &FsPath::root()), read).await
 }
 
+/// Returns `top`, which is at `path`, and if it `lists` them, also the entries below it.
+async fn expand(
+    of: &Comparison<'_>,
+    path: &FsPath,
+    top: &Metadata,
+    is_trashed: bool,
+    lists: bool,
+) -> Result<Vec<(FsPath, Metadata)>, Error> {
+    let (mut entries, mut done) = (vec![(path.clone(), top.clone())], 0);
+    while lists && done < entries.len() {
+        let (above, ino) = (entries[done].0.clone(), entries[done].1.entry.ino);
+        let has_entries = entries[done].1.entry.is_directory() && entries[done].1.entry.children > 0;
+        // The masters of the previous release cannot list a directory in the trash.
+        if has_entries && (!is_trashed || of.client.is_upgraded()) {
+            for found in list(of, ino, is_trashed).await? {
+                let (rest, entry) = (&mut entries[done].1.entry, &found.entry);
+                let below = if entry.is_directory() { entry.children } else { 0 };
+                rest.length = rest.length.saturating_sub(entry.length);
+                rest.children = rest.children.saturating_sub(below + 1);
+                entries.push((above.join(&found.entry.name)?, found));
+            }
+        }
+        done += 1;
+    }
+    Ok(entries)
+}
+
 async fn exists(of: &Comparison<'_>, path: &FsPath) -> Result<bool, Error> {
     Ok(known(of.stat(path).await)?.flatten().is_some())
 }
@@ -235,18 +264,18 @@ impl<'a> Effects<'a> {
         let (present, wanted) = (step.present.as_deref(), step.wanted.as_deref());
         match (step.act, present, wanted, &step.origin) {
             (Act::Move, Some(moved), _, Origin::Stored(from)) => {
-                let entries = self.expand(from, moved, false).await?;
+                let entries = expand(of, from, moved, false, self.is_exact).await?;
                 self.names(from, false, &entries, Some(existing_parent(of, path)));
                 self.names(path, true, &entries, Some(existing_parent(of, from)));
                 self.leave_versions(from, &entries, true);
             }
             (Act::Remove, Some(present), ..) => {
-                let entries = self.expand(path, present, false).await?;
+                let entries = expand(of, path, present, false, self.is_exact).await?;
                 self.names(path, false, &entries, None);
                 self.leave_versions(path, &entries, true);
             }
             (Act::Make, _, Some(tree), _) if step.brings_tree() => {
-                let entries = self.expand(path, tree, true).await?;
+                let entries = expand(of, path, tree, true, self.is_exact).await?;
                 self.names(path, true, &entries, None);
             }
             (Act::Make, ..) => self.gain(path, [0, 1]),
@@ -255,27 +284,6 @@ impl<'a> Effects<'a> {
             _ => {}
         }
         Ok(())
-    }
-
-    /// Returns `top`, which is at `path`, and in the exact pass also the entries below it.
-    async fn expand(&self, path: &FsPath, top: &Metadata, is_trashed: bool) -> Result<Vec<(FsPath, Metadata)>, Error> {
-        let (mut entries, mut done) = (vec![(path.clone(), top.clone())], 0);
-        while self.is_exact && done < entries.len() {
-            let (above, ino) = (entries[done].0.clone(), entries[done].1.entry.ino);
-            let has_entries = entries[done].1.entry.is_directory() && entries[done].1.entry.children > 0;
-            // The masters of the previous release cannot list a directory in the trash.
-            if has_entries && (!is_trashed || self.of.client.is_upgraded()) {
-                for found in list(self.of, ino, is_trashed).await? {
-                    let (rest, entry) = (&mut entries[done].1.entry, &found.entry);
-                    let below = if entry.is_directory() { entry.children } else { 0 };
-                    rest.length = rest.length.saturating_sub(entry.length);
-                    rest.children = rest.children.saturating_sub(below + 1);
-                    entries.push((above.join(&found.entry.name)?, found));
-                }
-            }
-            done += 1;
-        }
-        Ok(entries)
     }
 
     /// Adds or takes the names of `entries`, whose top is at `path`. A directory stands for the entries that were not listed.
@@ -432,6 +440,7 @@ async fn quotas(of: &Comparison<'_>, steps: &[Step], effects: &[Effect], linked:
                 ino: found.map_or(Ino(0), |found| found.entry.ino),
                 usage,
                 directories: Some(covered),
+                names: BTreeMap::new(),
             });
         }
     }
@@ -444,40 +453,60 @@ async fn quotas(of: &Comparison<'_>, steps: &[Step], effects: &[Effect], linked:
                 ino: *ino,
                 usage: quota.usage,
                 directories: Some(BTreeSet::new()),
+                names: BTreeMap::new(),
             }));
         }
     }
     // A directory leaves the trash with its quota, which then limits the entries that follow it.
+    // Any quota in its tree may also have a name of a refilled file.
+    let has_refills = effects.iter().any(|effect| effect.refilled.is_some());
     for step in steps.iter().filter(|step| step.brings_tree()) {
-        quotas.extend(
-            step.wanted
-                .as_deref()
-                .and_then(|found| Quota::returning(&step.path, found)),
-        );
+        if let Some(top) = step.wanted.as_deref() {
+            quotas.extend(Quota::returning(&expand(of, &step.path, top, true, has_refills).await?));
+        }
     }
     for (path, pair) in of.pairs.iter().filter(|(_, pair)| pair.is_arriving) {
-        quotas.extend(pair.kept().and_then(|found| Quota::returning(path, found)));
+        if let Some(found) = pair
+            .kept()
+            .filter(|found| quotas.iter().all(|quota| quota.ino != found.entry.ino))
+        {
+            quotas.extend(Quota::returning(&[(path.clone(), found.clone())]));
+        }
     }
     Ok(quotas)
 }
 
 impl Quota {
-    fn returning(path: &FsPath, directory: &Metadata) -> Option<Self> {
-        let usage = QuotaUse {
-            depth: 0,
-            limits: directory.settings.as_ref()?.quota?,
-            bytes: directory.entry.length,
-            entries: directory.entry.children,
-            reserved_bytes: 0,
-            reserved_entries: 0,
+    /// Returns the quotas among the `entries` of a tree in the trash. A directory stands for the entries that were not listed.
+    fn returning(entries: &[(FsPath, Metadata)]) -> Vec<Self> {
+        let describe = |(path, directory): &(FsPath, Metadata)| {
+            let mut usage = QuotaUse {
+                depth: 0,
+                limits: directory.settings.as_ref()?.quota?,
+                bytes: directory.entry.length,
+                entries: directory.entry.children,
+                reserved_bytes: 0,
+                reserved_entries: 0,
+            };
+            let mut names = BTreeMap::<File, u64>::new();
+            for (_, found) in entries
+                .iter()
+                .filter(|(inside, _)| inside != path && path.holds(inside))
+            {
+                let (entry, count) = (&found.entry, names.entry(File::Existing(found.entry.ino)).or_default());
+                usage.bytes += if *count == 0 { entry.length } else { 0 };
+                usage.entries += 1 + if entry.is_directory() { entry.children } else { 0 };
+                *count += 1;
+            }
+            Some(Self {
+                path: path.clone(),
+                ino: directory.entry.ino,
+                usage,
+                directories: None,
+                names,
+            })
         };
-        let (path, directories) = (path.clone(), None);
-        Some(Self {
-            path,
-            ino: directory.entry.ino,
-            usage,
-            directories,
-        })
+        Vec::from_iter(entries.iter().filter_map(describe))
     }
 
     fn covers(&self, effect: &Effect) -> bool {
@@ -494,6 +523,7 @@ impl Quota {
         let own = |file: &Ino| linked.get(file)?.quotas.get(&self.ino);
         let count = |file: &Ino| (File::Existing(*file), own(file).map_or(0, |quota| quota.names));
         let mut names = BTreeMap::from_iter(linked.keys().map(count));
+        names.extend(&self.names);
         let (mut growth, mut peak) = ([0_i128; 2], [None::<i128>; 2]);
         for concurrent in effects.chunk_by(|one, other| one.step.0 == other.step.0) {
             // The steps that grow may overtake the others of their turn.
