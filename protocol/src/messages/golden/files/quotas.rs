@@ -88,3 +88,27 @@ pub(crate) fn quotas() -> Vec<String> {
     all.extend(lines("master response", &responses));
     all
 }
+
+#[test]
+fn the_quotas_of_links_keep_their_bytes() {
+    use master::{LinkQuota, LinkQuotas, Query, QuotaLimits, QuotaUse, Response};
+    let (file, refill) = (Ino(2), Some((Ino(3), Ino(4))));
+    assert_eq!(encode(&Query::LinkQuotas { file, refill }), [39, 2, 1, 3, 4]);
+    let usage = QuotaUse {
+        depth: 0,
+        limits: QuotaLimits {
+            bytes: Some(9),
+            entries: None,
+        },
+        bytes: 1,
+        entries: 2,
+        reserved_bytes: 3,
+        reserved_entries: 4,
+    };
+    let (names, kept) = (6, [7, 8]);
+    let answer = Response::LinkQuotas(LinkQuotas {
+        is_refilled: true,
+        quotas: [(Ino(5), LinkQuota { usage, names, kept })].into(),
+    });
+    assert_eq!(encode(&answer), [116, 1, 1, 5, 0, 1, 9, 0, 1, 2, 3, 4, 6, 7, 8]);
+}
