@@ -66,6 +66,23 @@ fn operation(change @ [later, earlier]: &[Metadata; 2]) -> Option<u64> {
     number(if is_departure(change) { later } else { earlier }, MARKER_OPERATION)
 }
 
+/// Returns whether a rename has made `change`. It leaves a delete marker too, but only the version below that names an operation. Before
+/// feature level 6, neither did.
+fn is_rename(change @ [_, earlier]: &[Metadata; 2]) -> bool {
+    operation(change).is_none() && !is_marker(earlier) && earlier.attribute(MARKER_OPERATION).is_some()
+}
+
+/// Splits the `versions` of a path at the markers of renames, because each file that has moved away has its own last change.
+fn split_at_renames(mut versions: &[Metadata]) -> Vec<&[Metadata]> {
+    let mut files = Vec::new();
+    while let Some(marker) = versions.array_windows().position(is_rename) {
+        files.push(&versions[..marker]);
+        versions = &versions[marker + 1..];
+    }
+    files.push(versions);
+    files
+}
+
 /// Returns the last removal or replacement among a file's `versions`, and the version from before it. With `whole`, that is the one from
 /// before all changes of the same operation.
 fn last_change(versions: &[Metadata], whole: bool) -> Option<(&[Metadata; 2], &Metadata)> {
@@ -82,12 +99,10 @@ fn last_change(versions: &[Metadata], whole: bool) -> Option<(&[Metadata; 2], &M
     Some((last, &first[1]))
 }
 
-/// Returns the first removal since `at_ms` among a file's `versions`. A rename leaves a delete marker too, but only the version
-/// below that names an operation. Before feature level 6, neither did.
+/// Returns the first removal since `at_ms` among a file's `versions`.
 fn first_removal(versions: &[Metadata], at_ms: i64) -> Option<&[Metadata; 2]> {
     versions.array_windows().rfind(|change @ [later, earlier]| {
-        let is_rename = operation(change).is_none() && earlier.attribute(MARKER_OPERATION).is_some();
-        is_departure(change) && !is_marker(earlier) && !is_rename && existed_since_ms(later) >= at_ms
+        is_departure(change) && !is_marker(earlier) && !is_rename(change) && existed_since_ms(later) >= at_ms
     })
 }
 
@@ -104,6 +119,8 @@ pub(super) struct Lost {
     directory_modified: Option<FileTime>,
     /// Whether a newer file has its path, and must stay.
     is_blocked: bool,
+    /// Whether a rename has freed that path since.
+    is_renamed: bool,
 }
 
 impl Lost {
@@ -208,13 +225,14 @@ impl Comparison<'_> {
         let (mut removed, mut returned, force) = (Vec::<Lost>::new(), Vec::new(), self.options.force);
         for place in &places {
             let earlier = removed.len();
-            let mut choose = |path: FsPath, versions: &[Metadata]| {
-                let versions = place.own(versions);
+            let mut choose_for_file = |path: FsPath, versions: &[Metadata]| -> Result<(), Error> {
                 let whole = force && matches!(which, Removals::Last | Removals::With(_));
                 let Some((mut change, mut before)) = last_change(versions, whole) else {
                     return Ok(());
                 };
-                let mut is_removed = is_marker(&versions[0]);
+                let is_renamed =
+                    is_old(&versions[0]) && !is_marker(&versions[0]) && !matches!(which, Removals::Since(_));
+                let mut is_removed = is_marker(&versions[0]) || is_renamed && is_departure(change);
                 if let Removals::Since(at_ms) = which {
                     match first_removal(versions, at_ms) {
                         Some(first) => (change, before) = (first, &first[1]),
@@ -250,9 +268,16 @@ impl Comparison<'_> {
                             .attribute(MARKER_DIRECTORY_TIME)
                             .and_then(|bytes| decode(bytes).ok()),
                         is_blocked: is_taken && self.is_in_place(),
+                        is_renamed,
                     });
                 }
                 Ok(())
+            };
+            let mut choose = |path: FsPath, versions: &[Metadata]| match which {
+                Removals::Since(_) => choose_for_file(path, place.own(versions)),
+                _ => split_at_renames(place.own(versions))
+                    .into_iter()
+                    .try_for_each(|versions| choose_for_file(path.clone(), versions)),
             };
             let (directory, mut key) = self.key_of(place);
             if !key.is_empty() {
@@ -333,7 +358,7 @@ impl Comparison<'_> {
             lost.is_blocked &= !has_moved;
             match (which, lost.operation) {
                 (Removals::Since(_), _) | (_, None) => removed.push(lost),
-                _ if has_moved => moved.push(lost),
+                _ if has_moved || lost.is_renamed => moved.push(lost),
                 _ => removed.push(lost),
             }
         }
