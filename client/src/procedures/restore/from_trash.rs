@@ -437,7 +437,7 @@ impl Comparison<'_> {
             for mut entry in self.client.trash_below(&[&former.path]).await? {
                 if let Some(origin) = &entry.origin
                     && origin.revision <= former.until
-                    && entry.path != former.path
+                    && entry.path.names().count() > former.depth
                     && !top.holds(&entry.path)
                     && self
                         .has_lost(&former, (Some(origin.directory), entry.removed_ms), &mut verdicts)
