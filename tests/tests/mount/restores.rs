@@ -292,7 +292,13 @@ fn the_trash_undoes_the_same_removals_in_a_versioned_tree() {
         r#"rm $d/docs/a; mv $d/docs $d/new; quiet trash restore -r $top --at $at; [ -e $d/new/a ]; [ ! -e $d/docs ]"#,
         r#"rm -r $d/docs/old; mv $d/docs $d/new; quiet trash restore -r $top; [ ! -e $d/docs ]
         mv $d/new $d/docs; [ "$(state $top)" = "$was" ]"#,
+        r#"rm -r $d/docs/old; mv $d/docs $d/new; gabion trash restore -r $top/new/old
+        mv $d/new $d/docs; [ "$(state $top)" = "$was" ]"#,
         r#"echo bad > $d/docs/b; mv $d/docs $d/new; gabion trash restore -r --force $top/new; [ $(cat $d/new/b) = docs/b ]"#,
+        r#"echo bad > $d/docs/b; mv $d/docs $d/new; gabion trash restore -r --force $top; [ $(cat $d/new/b) = docs/b ]"#,
+        // A later rename of another file from that path hides no removal, and repeats none.
+        r#"rm $d/top; echo other > $d/top; mv $d/top $d/other; gabion trash restore -r $top; [ $(cat $d/top) = top ]
+        mv $d/top $d/moved; fails 'has nothing' gabion trash restore -r $top"#,
         // A symlink has replaced a file.
         r#"ln -s top $d/link; mv $d/link $d/docs/b; gabion trash restore -r --force $top; [ "$(state $top)" = "$was" ]"#,
         // Each run undoes one more operation, and a symlink at the former path hides nothing.
@@ -337,6 +343,17 @@ fn the_last_removal_is_undone_whatever_has_happened_to_the_versioning() {
             ));
         }
     }
+}
+
+#[test]
+fn a_restore_that_would_nest_versioned_directories_changes_nothing() {
+    needs!();
+    let cluster = Cluster::plan().masters(1).start();
+    Mount::start(&cluster, &[]).run(
+        "gabion mkdir -p /t/o/d; gabion versions enable /t/o/d; gabion rm -r /t/o; gabion versions enable /t
+        fails 'inside another' gabion trash restore /t/o; fails NOT_FOUND gabion ls /t/o
+        gabion trash restore /t/o --to /o; gabion ls /o/d",
+    );
 }
 
 #[test]

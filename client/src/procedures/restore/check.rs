@@ -14,6 +14,15 @@ pub(super) async fn run(of: &Comparison<'_>, steps: &[Step]) -> Result<(), Error
         check_account(of, steps, account)?;
     }
     check_rights(of, steps)?;
+    let is_nested = |step: &&Step| {
+        let is_versioned = step.wanted.as_ref().is_some_and(|wanted| wanted.versioning().is_some());
+        step.act == Act::Make && is_versioned && of.versioning_above(&step.path).is_some()
+    };
+    if let Some(Step { path, .. }) = steps.iter().find(is_nested) {
+        let message = format!("cannot restore {path}: a versioned directory cannot be inside another one");
+        let help = "use --to PATH to restore it elsewhere";
+        return Err(Error::refused(ErrorCode::Conflict, message, help));
+    }
     let displaced = Vec::from_iter(steps.iter().filter_map(|step| match step.act {
         Act::Remove | Act::Copy => Some((&step.path, step.present.as_deref()?)),
         _ => None,
