@@ -8,6 +8,7 @@ use gabion_tests::{DEADLINE, until};
 use serde_json::{Value, json};
 
 use super::{Site, small};
+use crate::s3::key_policies::write_archive;
 
 const MIRRORS: [&str; 2] = ["projects", "buckets"];
 
@@ -408,6 +409,35 @@ fn the_second_site_keeps_each_key_to_its_bucket() {
     answers(&away, &present, "new", 200);
     let refused = away.request("GET", "/data/new").key(&former).fails(403, "AccessDenied");
     assert!(refused.one("Message").contains("another bucket"));
+}
+
+#[test]
+fn an_import_at_the_second_site_ends_a_user_whom_minio_has_disabled() {
+    let (first, second) = (Site::new(small().start()), Site::new(small().start()));
+    let (id, secret) = ("ann".to_owned(), "from-minio".to_owned());
+    let ann = Key { id, secret };
+    let import = |s3: &Gateway, day, status: &str| {
+        let statement = json!({ "Effect": "Allow", "Action": ["s3:*"], "Resource": ["arn:aws:s3:::*"] });
+        let files = json!({
+            "policies": { "all": { "Version": "2012-10-17", "Statement": [statement] } },
+            "users": { "ann": { "secretKey": ann.secret, "status": status } },
+            "user_mappings": { "ann": { "policy": "all" } },
+        });
+        let archive = write_archive(&first.cluster.scratch("iam.zip"), &files, day);
+        s3.keys().args(["import", "--apply"]).arg(archive).run().ok();
+    };
+    let home = Gateway::start(&first.cluster, &[]);
+    home.create_bucket("data");
+    import(&home, 1, "enabled");
+    for line in ["create all /s3 /s3", "takeover all --s3 --apply", "run all --once"] {
+        let line = format!("{line} --peer-key-file peer-admin.key");
+        second.operate_mirror(&first, &line).run().ok();
+    }
+    second.operate("mirror promote all --apply");
+    let away = Gateway::start(&second.cluster, &[]);
+    answers(&away, &ann, "new", 200);
+    import(&away, 2, "disabled");
+    answers(&away, &ann, "new", 403);
 }
 
 #[test]

@@ -143,7 +143,7 @@ fn export(path: &Path, of_ann: &str) -> PathBuf {
 }
 
 /// Writes an archive that MinIO has exported on this `day` of a month.
-fn write_archive(path: &Path, files: &Value, day: u8) -> PathBuf {
+pub(crate) fn write_archive(path: &Path, files: &Value, day: u8) -> PathBuf {
     let time = DateTime::from_date_and_time(2026, 1, day, 0, 0, 0).unwrap();
     let options = SimpleFileOptions::default()
         .last_modified_time(time)

@@ -14,7 +14,7 @@ mod faults;
 mod forms;
 mod headers;
 mod https;
-mod key_policies;
+pub(crate) mod key_policies;
 mod keys;
 mod lifecycle;
 mod listing;

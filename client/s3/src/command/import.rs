@@ -257,8 +257,16 @@ pub(super) async fn run(
             if let Some(new) = new {
                 let old = plan.keys.get(&new.name);
                 has_changed |= old.is_some();
+                // Only its own site can change a key, but either site can end it.
+                let must_end = new.guest.is_some() && new.is_disabled();
+                if must_end {
+                    outcome
+                        .notes
+                        .push("its key belongs to the other site, so it is removed instead".to_owned());
+                }
                 let stored = match old {
                     _ if !apply => Ok(()),
+                    _ if must_end => store::optional(keys.remove(&new.name).await).map(drop),
                     Some(old) => keys.replace(old, &new).await,
                     None => keys.add(&new).await,
                 };
