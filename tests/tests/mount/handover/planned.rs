@@ -6,7 +6,7 @@ use gabion_tests::mount::Mount;
 use gabion_tests::{Cluster, DEADLINE, scaled, until};
 use rustix::process::Signal;
 
-use super::{Kept, begin_waiting_for_lock};
+use super::{Kept, begin_waiting_for_lock, start_keeper};
 use crate::mount::full_cluster::{assert_stored_if_closed, queue_into_full_cluster, with_large_file};
 use crate::mount::write_back::{evict, program_in_delegation, small_plan};
 
@@ -64,6 +64,34 @@ fn everything_that_is_open_stays_usable() {
     }
     program.run("pages.flush()");
     assert_eq!(kept.mount.run("gabion cat /moved/d/e/f"), "new\n");
+}
+
+#[test]
+fn a_successor_that_cannot_inspect_programs_refuses_the_kernels_truncation() {
+    needs_resend!("unshare");
+    let (cluster, directory) = (Cluster::borrowed(), tempfile::tempdir().unwrap());
+    let _keeper = start_keeper(&cluster, &directory);
+    let mount = Mount::prepare(&cluster);
+    let socket = directory.path().join("socket").display().to_string();
+    until("the keeper listens", DEADLINE, || std::fs::metadata(&socket).ok());
+    let script = format!("cd /; exec unshare --pid --kill-child gabion-mount -f --keeper {socket} / $M");
+    let predecessor = mount.background_shell(&script).start();
+    until("the keeper has the mount", DEADLINE, || {
+        std::fs::read_to_string(directory.path().join("log"))
+            .ok()?
+            .find("keeping a mount")
+    });
+    let other = Mount::start(&cluster, &[]);
+    let (mut program, unreadable) = (mount.program(), "pwrite(f, mmap.mmap(-1, 4096, prot=0), 8192)");
+    other.run("printf a > f");
+    program.run("f = open('f', O_RDWR | O_DIRECT)");
+    other.run("printf b >> f");
+    program.fails(unreadable, "EFAULT");
+
+    let _successor = mount.background_shell(&script).start();
+    predecessor.wait().ok();
+    program.fails(unreadable, "EFAULT");
+    assert_eq!(other.run("cat f"), "ab");
 }
 
 #[test]

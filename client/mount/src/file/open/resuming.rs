@@ -24,6 +24,7 @@ impl OpenFiles {
         parked: Option<ParkedFile>,
     ) -> Result<Arc<OpenFile>> {
         let file = self.open(context, node, opened, Instant::now())?;
+        let is_in_doubt = parked.as_ref().is_none_or(|parked| parked.pages.is_none());
         let mut state = file.state();
         if let Some(parked) = parked {
             let answer = context.cache.open(node, parked.known, Instant::now());
@@ -34,6 +35,9 @@ impl OpenFiles {
         }
         context.cache.noticed(node);
         drop(state);
+        if is_in_doubt {
+            file.doubt_kernel_length();
+        }
         Ok(file)
     }
 }
@@ -59,7 +63,7 @@ impl OpenFile {
         let state = self.state();
         ParkedFile {
             known: state.view.known().clone(),
-            pages: state.view.pages(),
+            pages: state.view.pages().filter(|_| state.view.missed.is_none()),
             has_shrunk: state.view.has_shrunk,
             has_grown: state.view.has_grown,
             is_written: state.is_written,

@@ -140,7 +140,7 @@ pub(crate) struct Parked {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ParkedFile {
     pub(crate) known: Metadata,
-    /// The generation of the kernel's pages, unless they may be wrong.
+    /// The generation of the kernel's pages, unless they or its length may be wrong.
     pub(crate) pages: Option<u32>,
     pub(crate) has_shrunk: bool,
     pub(crate) has_grown: bool,
