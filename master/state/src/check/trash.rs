@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use gabion_protocol::ids::Ino;
 
 use super::{Loaded, Report, count, is_upload};
+use crate::history::trail;
 use crate::namespace::trash;
 use crate::store::key::{
     Body, ClockKey, DentryKey, DirectoryExpiryKey, ExtentKey, KeptOpenKey, Key, NextDirectoryExpiryKey,
-    ReclaimProgressKey, RemovedDirectoryKey, TotalKey, TrashKey, TrashPath, TrashPathKey, TrashTotal, TrashTotalKey,
-    TrashedNameKey,
+    ReclaimProgressKey, RemovedDirectoryKey, RenamedKey, TotalKey, TrashKey, TrashPath, TrashPathKey, TrashTotal,
+    TrashTotalKey, TrashedNameKey,
 };
 
 impl Loaded {
@@ -101,7 +102,7 @@ impl Loaded {
         self.check_removed_directories(report);
     }
 
-    /// Checks that each name counts its entries, and bounds their numbers.
+    /// Checks that each name counts its entries and bounds their numbers, and that each former name will go with its entry.
     fn check_trashed_names(&self, report: &mut Report) {
         let mut counted = BTreeMap::<String, u64>::new();
         for (TrashKey(ino), kept) in self.all::<TrashKey>().filter(|(_, kept)| kept.origin.is_some()) {
@@ -113,6 +114,12 @@ impl Loaded {
         }
         if !(self.all::<TrashedNameKey>().map(|(row, name)| (row.0, name.entries))).eq(counted) {
             report.find("the names in the trash do not count its entries".to_owned());
+        }
+        for (row, _) in self.all::<RenamedKey>() {
+            let inode = self.inodes.get(&row.ino).filter(|_| self.has(&TrashKey(row.ino)));
+            if inode.and_then(|inode| trail::renamed_key(row.ino, inode)).as_ref() != Some(&row) {
+                report.find(format!("a former name belongs to no entry of the trash: {row:?}"));
+            }
         }
     }
 
