@@ -175,6 +175,14 @@ impl Sides {
             true => Vec::new(),
             false => sides.take_linked(rows, place)?,
         };
+        if !is_live
+            && let Some((top, below)) = path_then(rows, place)?
+            && let path = format!("{}/{below}", top.trim_end_matches('/'))
+            && paths::reach(rows, &path) == Reach::Inside
+        {
+            let skipped = path.matches('/').count() - below.matches('/').count();
+            sides.add_namesakes(rows, (&path, skipped), place.inode.is_directory())?;
+        }
         if !is_live && !place.inode.is_directory() {
             let mut earlier = vec![(place.clone(), last_place.clone())];
             if is_stored && (subject != place.ino || place.at.is_some()) {
@@ -268,7 +276,7 @@ impl Sides {
             is_outside = paths::reach(rows, &path) != Reach::Inside;
             above = (!is_outside).then_some(directories);
             if !is_outside && (inode.is_none() || lookup::path_of(rows, ino)?.as_ref() != Some(&path)) {
-                self.add_namesakes(rows, &path, is_directory)?;
+                self.add_namesakes(rows, (&path, 0), is_directory)?;
             }
         }
         if let Some(version) = inode.filter(|inode| above.is_none() && inode.is_old_version()) {
@@ -288,10 +296,15 @@ impl Sides {
         Ok(place)
     }
 
-    /// Adds the live entries on the last `path` of a removed inode. A copy may have taken the place of a whole tree.
-    fn add_namesakes(&mut self, rows: &dyn Rows, path: &str, is_directory: bool) -> Result<(), RowsError> {
+    /// Adds the live entries on a `path` of a removed inode, after the `skipped` ones. A copy may have taken the place of a whole tree.
+    fn add_namesakes(
+        &mut self,
+        rows: &dyn Rows,
+        (path, skipped): (&str, usize),
+        is_directory: bool,
+    ) -> Result<(), RowsError> {
         let trace = Trace::new(rows, path.split('/').skip(1).collect())?;
-        for (depth, ino) in trace.inodes.into_iter().enumerate() {
+        for (depth, ino) in trace.inodes.into_iter().enumerate().skip(skipped) {
             let (inode, is_last) = (key::require(rows, &InodeKey(ino))?, depth == trace.names.len());
             if is_last && inode.is_directory() == is_directory {
                 self.entries.push(trail::guard(rows, ino, &inode, None)?);
@@ -354,6 +367,33 @@ impl Sides {
 
 fn is_live(inode: &Inode) -> bool {
     inode.has_name() && !inode.is_old_version()
+}
+
+/// Returns the path of a `place` in a snapshot or among the versions, as a live directory and the names below it. A tree is often
+/// renamed before it is removed, so its last path may be another one. Returns `None` for a file whose directory is live.
+fn path_then(rows: &dyn Rows, place: &Place) -> Result<Option<(String, String)>, RowsError> {
+    let Some((mut directory, name)) = place.inode.place() else {
+        return Ok(None);
+    };
+    if !place.inode.is_directory() && lookup::path_of(rows, directory)?.is_some() {
+        return Ok(None);
+    }
+    if place.inode.is_old_version() {
+        let (_, stored) = lookup::climb(rows, place.inode.parent.clone())?;
+        let split = stored.split_once(&format!("/{VERSIONS_DIRECTORY}/"));
+        return Ok(split.and_then(|(top, key)| Some((top.to_owned(), split_version_position(key)?.0.to_owned()))));
+    }
+    let mut below = name.to_owned();
+    for _ in (0..DEPTH_MAX).take_while(|_| place.at.is_some()) {
+        if let Some(top) = lookup::path_of(rows, directory)? {
+            return Ok(Some((top, below)));
+        }
+        let Some(inode) = history::get(rows, &InodeKey(directory), place.at)? else {
+            break;
+        };
+        (directory, below) = (inode.parent.ino, format!("{}/{below}", inode.parent.name));
+    }
+    Ok(None)
 }
 
 /// Returns what stands for directories whose permissions are unknown.

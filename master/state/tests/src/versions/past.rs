@@ -386,7 +386,6 @@ fn the_past_follows_a_saved_file_whose_directory_was_renamed() {
 
 #[test]
 fn a_tree_that_has_taken_a_path_closes_the_past_of_the_former_one() {
-    let mut world = World::unversioned();
     let fill = |world: &mut World| {
         world.run(mkdir("/v/d")).unwrap();
         world.put("/v/d/f", b"x").unwrap();
@@ -394,15 +393,30 @@ fn a_tree_that_has_taken_a_path_closes_the_past_of_the_former_one() {
             world.set_access(at, 0o755, "ann");
         }
     };
-    fill(&mut world);
-    world.take_snapshot("/v", "s");
-    world.run(remove("/v/d", true)).unwrap();
-    fill(&mut world);
-    for at in ["/v/d", "/v/d/f"] {
-        assert_eq!(world.readers("/v/.snapshot/s/d/f"), USERS);
-        world.set_access(at, 0o700, "ann");
-        assert_eq!(world.readers("/v/.snapshot/s/d/f"), ["ann"], "{at}");
-        world.set_access(at, 0o755, "ann");
+    for (last, is_versioned) in [("/v/d", false), ("/v/old", false), ("/v/old", true)] {
+        let mut world = World::unversioned();
+        if is_versioned {
+            world.change("/v", VersionChange::Enable).unwrap();
+        }
+        fill(&mut world);
+        world.take_snapshot("/v", "s");
+        if last != "/v/d" {
+            world.run(rename("/v/d", last, false)).unwrap();
+        }
+        world.act(last, EditAction::Trash { recursive: true }).unwrap();
+        fill(&mut world);
+        for at in ["/v/d", "/v/d/f"].repeat(2) {
+            assert_eq!(world.readers("/v/.snapshot/s/d/f"), USERS, "{last}");
+            world.set_access(at, 0o700, "ann");
+            assert_eq!(world.readers("/v/.snapshot/s/d/f"), ["ann"], "{last}, {at}");
+            let states = world.earlier("root", "/v/d/f").0;
+            assert!(
+                states.iter().all(|state| !allows(&state.metadata, "bob")),
+                "{last}, {at}"
+            );
+            world.set_access(at, 0o755, "ann");
+            world.wait(2 * DAY_MS);
+        }
     }
 }
 
