@@ -296,6 +296,8 @@ fn the_trash_undoes_the_same_removals_in_a_versioned_tree() {
         mv $d/new $d/docs; [ "$(state $top)" = "$was" ]"#,
         r#"echo bad > $d/docs/b; mv $d/docs $d/new; gabion trash restore -r --force $top/new; [ $(cat $d/new/b) = docs/b ]"#,
         r#"echo bad > $d/docs/b; mv $d/docs $d/new; gabion trash restore -r --force $top; [ $(cat $d/new/b) = docs/b ]"#,
+        r#"mv $d/docs $d/new; echo bad > $d/new/a; echo bad > $d/new/b; rm $d/new/b
+        gabion trash restore -r --force $top/new --at $at; [ "$(cat $d/new/{a,b} | xargs)" = 'docs/a docs/b' ]"#,
         // A later rename of another file from that path hides no removal, and repeats none.
         r#"rm $d/top; echo other > $d/top; mv $d/top $d/other; gabion trash restore -r $top; [ $(cat $d/top) = top ]
         mv $d/top $d/moved; fails 'has nothing' gabion trash restore -r $top"#,

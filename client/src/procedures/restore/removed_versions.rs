@@ -99,10 +99,11 @@ fn last_change(versions: &[Metadata], whole: bool) -> Option<(&[Metadata; 2], &M
     Some((last, &first[1]))
 }
 
-/// Returns the first removal since `at_ms` among a file's `versions`.
-fn first_removal(versions: &[Metadata], at_ms: i64) -> Option<&[Metadata; 2]> {
+/// Returns the first removal since `at_ms` among a file's `versions`, `or_replacement` if that came earlier.
+fn first_removal(versions: &[Metadata], at_ms: i64, or_replacement: bool) -> Option<&[Metadata; 2]> {
     versions.array_windows().rfind(|change @ [later, earlier]| {
-        is_departure(change) && !is_marker(earlier) && !is_rename(change) && existed_since_ms(later) >= at_ms
+        let is_loss = is_departure(change) || or_replacement && operation(change).is_some();
+        is_loss && !is_marker(earlier) && !is_rename(change) && existed_since_ms(later) >= at_ms
     })
 }
 
@@ -234,8 +235,10 @@ impl Comparison<'_> {
                     is_old(&versions[0]) && !is_marker(&versions[0]) && !matches!(which, Removals::Since(_));
                 let mut is_removed = is_marker(&versions[0]) || is_renamed && is_departure(change);
                 if let Removals::Since(at_ms) = which {
-                    match first_removal(versions, at_ms) {
-                        Some(first) => (change, before) = (first, &first[1]),
+                    // A file that was renamed since has no version of that time at its new path.
+                    let is_new = force && pick(versions, at_ms, false).0.is_none();
+                    match first_removal(versions, at_ms, is_new) {
+                        Some(first) => (change, before, is_removed) = (first, &first[1], is_removed || is_new),
                         None => is_removed = false,
                     }
                 }
