@@ -288,7 +288,7 @@ fn the_trash_undoes_the_same_removals_in_a_versioned_tree() {
         gabion trash restore -r $top --to $top-copy; [ $(cat $d-copy/top) = top ]"#,
         // A file returns to its directory, which was renamed after the removal.
         r#"rm $d/docs/a; mv $d/docs $d/new; quiet trash restore $top/new/a; mv $d/new $d/docs; [ "$(state $top)" = "$was" ]"#,
-        r#"rm $d/docs/a; mv $d/docs $d/new; quiet trash restore -p $top/docs/a; [ $(cat $d/docs/a) = docs/a ]"#,
+        r#"rm $d/docs/a; mv $d/docs $d/new; gabion trash restore -p $top/docs/a; [ $(cat $d/docs/a) = docs/a ]"#,
         r#"rm $d/docs/a; mv $d/docs $d/new; quiet trash restore -r $top --at $at; [ -e $d/new/a ]; [ ! -e $d/docs ]"#,
         r#"rm -r $d/docs/old; mv $d/docs $d/new; quiet trash restore -r $top; [ ! -e $d/docs ]
         mv $d/new $d/docs; [ "$(state $top)" = "$was" ]"#,
