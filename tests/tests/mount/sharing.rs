@@ -192,7 +192,8 @@ fn fail_direct_writes(cluster: &Cluster, mount: &Mount, may_inspect: bool) {
         other.run("assert path.read_bytes() == b'ab'");
         if !may_inspect {
             one.fails("ftruncate(f, 1)", "EIO");
-            one.run("assert fstat(f).st_size == 2");
+            // The kernel may ignore the first answer, if the mount has just made it drop its pages.
+            one.run("assert fstat(f).st_size == fstat(f).st_size == 2");
             // This mount has missed `RWF_APPEND`, and a descriptor keeps failing after a refused overwrite.
             if errno == "EDQUOT" {
                 continue;
