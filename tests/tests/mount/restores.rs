@@ -301,6 +301,23 @@ fn the_trash_undoes_the_same_removals_in_a_versioned_tree() {
         // A later rename of another file from that path hides no removal, and repeats none.
         r#"rm $d/top; echo other > $d/top; mv $d/top $d/other; gabion trash restore -r $top; [ $(cat $d/top) = top ]
         mv $d/top $d/moved; fails 'has nothing' gabion trash restore -r $top"#,
+        // A directory comes back with what was in it, also without -r.
+        r#"gabion rm -r $top/docs; gabion trash restore $top/docs; [ "$(state $top)" = "$was" ]"#,
+        r#"gabion rm -r $top/docs; fails parents gabion trash restore $top/docs/old; [ ! -e $d/docs ]
+        gabion trash restore -p $top/docs/old; [ $(cat $d/docs/old/c) = docs/old/c ]; [ ! -e $d/docs/a ]"#,
+        r#"gabion rm -r $top/docs; first=$(gabion trash list | grep " $top/docs$" | awk '{print $1}')
+        mkdir $d/docs; echo later > $d/docs/a; gabion rm -r $top/docs
+        gabion trash restore -r $first; [ "$(state $top)" = "$was" ]"#,
+        // A replaced file changes places with the present one.
+        r#"ln $d/top $d/link; echo bad > $d/top
+        for text in top bad; do gabion trash restore $top/top; [ $(gabion cat $top/link) = $text ]; done"#,
+        r#"echo bad > $d/docs/b; mv $d/docs $d/new; gabion trash restore $top/new/b; [ $(gabion cat $top/new/b) = docs/b ]"#,
+        r#"rm $d/top; echo newer > $d/top; chown 54321:54322 $d/top; fails force gabion trash restore $top/top
+        gabion trash restore --force $top/top; [ $(gabion cat $top/top) = top ]"#,
+        // No restore undoes a rename by making a copy.
+        r#"echo bad > $d/top; mv $d/top $d/moved; gabion trash restore $top/top; [ $(gabion cat $top/top) = top ]"#,
+        r#"mv $d/top $d/moved; echo bad > $d/moved; gabion trash restore -r --force $top --at $at
+        [ $(gabion cat $top/moved) = top ]; [ ! -e $d/top ]"#,
         // A symlink has replaced a file.
         r#"ln -s top $d/link; mv $d/link $d/docs/b; gabion trash restore -r --force $top; [ "$(state $top)" = "$was" ]"#,
         // Each run undoes one more operation, and a symlink at the former path hides nothing.

@@ -95,10 +95,20 @@ impl Comparison<'_> {
         let (entry, reference) = found?;
         // The entry was removed from a path without symlinks. One that is there now would lead it into another directory.
         self.aim(entry.path.clone()).await?;
-        let is_begun = known(self.stat(&self.target).await)?
-            .flatten()
-            .as_ref()
-            .is_some_and(is_unfinished);
+        let present = known(self.stat(&self.target).await)?.flatten();
+        // A directory in a versioned tree goes to the trash without its files, because versions keep those.
+        if entry.entry.is_directory()
+            && entry.entry.children == 0
+            && entry.origin.is_some()
+            && was_removed(&entry)
+            && matches!(reference, TrashRef::Ino(_))
+            && (present.is_none() || self.options.force)
+            && known(self.versioned_directory(&entry.path).await)?.flatten().is_some()
+        {
+            Box::pin(self.with_removals(&entry.path, Removals::With(entry.id.ino))).await?;
+            return self.check_parents(what);
+        }
+        let is_begun = present.as_ref().is_some_and(is_unfinished);
         self.replaces = match (self.options.force, was_removed(&entry) || !self.is_in_place()) {
             (true, _) => Replaces::Everything,
             (false, true) if is_begun && entry.entry.is_directory() => Replaces::NothingButContinues,
@@ -111,6 +121,12 @@ impl Comparison<'_> {
         let mut state = self.describe_removals(removals, &[]).await?;
         self.add_records(&mut state, records).await?;
         self.add(state, |_| (KeptIn::Trash, removed_ms)).await?;
+        self.check_parents(what)?;
+        self.open_trees().await
+    }
+
+    /// Refuses to bring back missing directories above the target, unless the options allow that.
+    fn check_parents(&self, what: &TrashRef) -> Result<(), Error> {
         let is_missing = |above: &FsPath| self.pairs.get(above).is_some_and(|pair| pair.present.is_none());
         if let Some(missing) = above(&self.target).filter(is_missing).last()
             && above(&missing).all(|above| {
@@ -125,7 +141,7 @@ impl Comparison<'_> {
             let help = "use --parents to recreate its parent directories, or --to PATH to restore it elsewhere";
             return Err(Error::refused(ErrorCode::NotFound, message, help));
         }
-        self.open_trees().await
+        Ok(())
     }
 
     pub(super) async fn with_removals(&mut self, path: &FsPath, which: Removals) -> Result<(), Error> {

@@ -72,6 +72,18 @@ fn is_rename(change @ [_, earlier]: &[Metadata; 2]) -> bool {
     operation(change).is_none() && !is_marker(earlier) && earlier.attribute(MARKER_OPERATION).is_some()
 }
 
+/// Returns whether `change` has removed or replaced a file. Each further S3 request to delete a file only adds a marker.
+fn is_loss(change: &[Metadata; 2]) -> bool {
+    !is_marker(&change[1]) && !is_rename(change)
+}
+
+/// Returns the one of a file's `versions` that was current at `at_ms`, unless a rename has taken it to another path.
+fn version_at(versions: &[Metadata], at_ms: i64) -> Option<&Metadata> {
+    let then = pick(versions, at_ms, false).0?;
+    let has_moved = |change: &[Metadata; 2]| change[1].entry.ino == then.entry.ino && is_rename(change);
+    (!versions.array_windows().any(has_moved)).then_some(then)
+}
+
 /// Splits the `versions` of a path at the markers of renames, because each file that has moved away has its own last change.
 fn split_at_renames(mut versions: &[Metadata]) -> Vec<&[Metadata]> {
     let mut files = Vec::new();
@@ -81,6 +93,15 @@ fn split_at_renames(mut versions: &[Metadata]) -> Vec<&[Metadata]> {
     }
     files.push(versions);
     files
+}
+
+/// Returns the `versions` of a path without those of the files that have come and gone there since `wanted` removed one.
+fn until_removal(versions: &[Metadata], wanted: u64) -> &[Metadata] {
+    let is_wanted = |change: &[Metadata; 2]| is_departure(change) && operation(change) == Some(wanted);
+    match versions.array_windows().position(is_wanted) {
+        Some(marker) if versions[..marker].iter().skip(1).any(|later| !is_marker(later)) => &versions[marker..],
+        _ => versions,
+    }
 }
 
 /// Returns the last removal or replacement among a file's `versions`, and the version from before it. With `whole`, that is the one from
@@ -101,9 +122,9 @@ fn last_change(versions: &[Metadata], whole: bool) -> Option<(&[Metadata; 2], &M
 
 /// Returns the first removal since `at_ms` among a file's `versions`, `or_replacement` if that came earlier.
 fn first_removal(versions: &[Metadata], at_ms: i64, or_replacement: bool) -> Option<&[Metadata; 2]> {
-    versions.array_windows().rfind(|change @ [later, earlier]| {
-        let is_loss = is_departure(change) || or_replacement && operation(change).is_some();
-        is_loss && !is_marker(earlier) && !is_rename(change) && existed_since_ms(later) >= at_ms
+    versions.array_windows().rfind(|change @ [later, _]| {
+        let counts = is_departure(change) || or_replacement && operation(change).is_some();
+        counts && is_loss(change) && existed_since_ms(later) >= at_ms
     })
 }
 
@@ -160,47 +181,49 @@ fn add_returned_links(removed: &mut Vec<Lost>, returned: Vec<Lost>) {
 }
 
 impl Comparison<'_> {
-    /// Chooses the version that the last removal of `path` has left, and returns whether there is one. It must be later than the
-    /// revision `rival`, at which the trash has got an entry.
+    /// Chooses the version that the last removal or replacement of `path` has left, and returns whether there is one. It must be later
+    /// than the revision `rival`, at which the trash has got an entry.
     pub(super) async fn with_removed_version(&mut self, path: &FsPath, rival: Option<u64>) -> Result<bool, Error> {
         let Some(source) = known(self.resolve(path).await)?.filter(|_| self.client.is_upgraded()) else {
             return Ok(false);
         };
         self.source.clone_from(&source);
-        let is_free = known(self.stat(&source).await)?.flatten().is_none();
         for place in known(self.places().await)?.unwrap_or_default() {
             let (directory, key) = self.key_of(&place);
-            if key.is_empty() || place.former.is_some() && !(is_free && place.path.name() == source.name()) {
+            if key.is_empty() || place.former.is_some() && place.path.name() != source.name() {
                 continue;
             }
             let versions = self.versions_of_key(&directory, &key).await?;
             let versions = place.own(&versions);
-            // Each further S3 request to delete the file adds a marker.
-            let (markers, rest) = versions.split_at(versions.iter().take_while(|version| is_marker(version)).count());
-            let Some(last) = rest.first() else { continue };
-            let Some(marker) = markers.last() else { break };
+            let Some(change) = versions.array_windows::<2>().find(|change| is_loss(change)) else {
+                continue;
+            };
+            let ([later, last], is_replaced) = (change, !is_departure(change));
             // A null marker may have displaced the removed file. The version below it is then an older one.
-            let is_kept = markers
+            let is_kept = versions
                 .iter()
-                .all(|marker| !is_null(marker) || changed(marker) == changed(last));
-            let is_later = marker.attribute(MARKER_OPERATION).is_some() && Some(changed(marker)) > rival;
+                .take_while(|newer| newer.entry.ino != last.entry.ino)
+                .all(|newer| !is_marker(newer) || !is_null(newer) || changed(newer) == changed(last));
+            let lost_at = changed(if is_replaced { last } else { later });
+            let is_later = operation(change).is_some() && Some(lost_at) > rival;
             if !is_kept || !is_later && (rival.is_some() || place.former.is_some()) {
                 break;
             }
             if let Some(former) = &place.former
                 && !self
-                    .has_lost(former, (None, existed_since_ms(marker)), &mut BTreeMap::new())
+                    .has_lost(former, (None, existed_since_ms(later)), &mut BTreeMap::new())
                     .await?
             {
                 continue;
             }
             let state = BTreeMap::from([(source.clone(), Some(stored(&place.root, &place.path, last, versions)?))]);
             self.aim(source).await?;
-            self.replaces = if self.options.force {
-                Replaces::Everything
-            } else {
-                Replaces::Nothing
+            self.replaces = match (self.options.force, is_replaced && self.is_in_place()) {
+                (true, _) => Replaces::Everything,
+                (false, true) => Replaces::Files,
+                (false, false) => Replaces::Nothing,
             };
+            self.always_copies = is_replaced;
             self.add(state, |_| (KeptIn::Versions, existed_since_ms(last))).await?;
             return Ok(true);
         }
@@ -224,9 +247,15 @@ impl Comparison<'_> {
             }
         }
         let (mut removed, mut returned, force) = (Vec::<Lost>::new(), Vec::new(), self.options.force);
+        let named = match (which, continued) {
+            (Removals::With(_), Some(undoing)) => undoing.operation,
+            (Removals::With(_), None) => removals.first().and_then(|(entry, _)| operation_of(entry)),
+            _ => None,
+        };
         for place in &places {
             let earlier = removed.len();
             let mut choose_for_file = |path: FsPath, versions: &[Metadata]| -> Result<(), Error> {
+                let versions = named.map_or(versions, |wanted| until_removal(versions, wanted));
                 let whole = force && matches!(which, Removals::Last | Removals::With(_));
                 let Some((mut change, mut before)) = last_change(versions, whole) else {
                     return Ok(());
@@ -236,7 +265,7 @@ impl Comparison<'_> {
                 let mut is_removed = is_marker(&versions[0]) || is_renamed && is_departure(change);
                 if let Removals::Since(at_ms) = which {
                     // A file that was renamed since has no version of that time at its new path.
-                    let is_new = force && pick(versions, at_ms, false).0.is_none();
+                    let is_new = force && version_at(versions, at_ms).is_none();
                     match first_removal(versions, at_ms, is_new) {
                         Some(first) => (change, before, is_removed) = (first, &first[1], is_removed || is_new),
                         None => is_removed = false,
@@ -248,7 +277,7 @@ impl Comparison<'_> {
                 let is_taken = is_taken && !force && which != Removals::All;
                 let version = match which {
                     Removals::Since(at_ms) if force => {
-                        pick(versions, at_ms, false).0.or_else(|| is_removed.then_some(before))
+                        version_at(versions, at_ms).or_else(|| is_removed.then_some(before))
                     }
                     _ => (is_removed || is_taken || force && operation(change).is_some()).then_some(before),
                 };
