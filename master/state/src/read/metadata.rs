@@ -1,6 +1,7 @@
 //! Entries together with their versions, times and attributes.
 
 use gabion_protocol::access::hidden::{HIDDEN_PREFIX, MARKER_OPERATION, VERSION_DIRECTORY, VERSION_ORIGINAL};
+use gabion_protocol::access::s3::{OBJECT_ACL, OBJECT_RECORD};
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{LIST_PAGE_MAX, LISTED_ATTRIBUTES_BYTES_MAX, SNAPSHOT_DIRECTORY};
 use gabion_protocol::messages::master::{
@@ -23,6 +24,7 @@ use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::namespace::{arrival, revisions, trashed_trees};
 use crate::store::key::{
     self, AttributesKey, Delegation, DelegationKey, DentryKey, Inode, InodeKey, Key as _, Parent, Total, TotalKey,
+    UpgradeKey,
 };
 use crate::store::reply::Refusal;
 use crate::store::rows::{Rows, RowsError};
@@ -245,6 +247,21 @@ fn add_path_revisions<'a>(
         revisions.push(dentry.since.0);
     }
     found.path_revisions = revisions;
+    void_moved_acl(rows, filter, found)
+}
+
+/// Reports an empty record for an S3 ACL that has none, if the object has got its path after the upgrade. A gateway compares the path
+/// only with the stamp of its root, which a new root gets after the move.
+fn void_moved_acl(rows: &dyn Rows, filter: &AttributeFilter, found: &mut Metadata) -> Result<(), RowsError> {
+    if found.attribute(OBJECT_ACL).is_some()
+        && found.attribute(OBJECT_RECORD).is_none()
+        && filter.names().iter().any(|name| name == OBJECT_RECORD)
+        && let Some(upgrade) = key::get(rows, &UpgradeKey)?
+        && found.path_revisions.iter().any(|since| *since > upgrade.revision.0)
+    {
+        found.attributes.extended.push((OBJECT_RECORD.to_owned(), Vec::new()));
+        found.attributes.extended.sort();
+    }
     Ok(())
 }
 

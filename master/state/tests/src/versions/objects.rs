@@ -282,6 +282,24 @@ fn an_acl_without_a_record_is_void_unless_it_predates_the_upgrade() {
 }
 
 #[test]
+fn an_acl_without_a_record_is_void_once_its_object_has_moved() {
+    const RECORD: &str = "\0hidden:s3.acl";
+    let mut world = World::new();
+    world.reach(5);
+    world.run(mkdir("/d")).unwrap();
+    for at in ["/kept", "/moved", "/d/below"] {
+        world.put(at, b"bytes").unwrap();
+        world.update(at, vec![holding("s3.acl", "public-read")]).unwrap();
+    }
+    world.reach(6);
+    world.rename("/moved", "/elsewhere");
+    world.rename("/d", "/e");
+    let filter = AttributeFilter::computed(&[Computed::PathRevisions], ["s3.acl", RECORD]);
+    let found = ["/kept", "/elsewhere", "/e/below"].map(|at| world.stat(at, &filter).attribute(RECORD).is_some());
+    assert_eq!(found, [false, true, true]);
+}
+
+#[test]
 fn the_age_of_a_file_counts_from_its_arrival_and_follows_no_wall_clock() {
     let mut world = World::new();
     world.reach(6);
