@@ -203,6 +203,19 @@ fn fail_direct_writes(cluster: &Cluster, mount: &Mount, may_inspect: bool) {
         other.run("assert path.read_bytes() == b'a'");
     }
 
+    // The kernel ignores an answer during which it gets a notice. That depends on the timing.
+    for number in 0..8 {
+        other.run(&format!("path = Path('noticed{number}'); path.write_bytes(b'a' * 100)"));
+        one.run(&format!("f = open('noticed{number}', O_RDWR | O_DIRECT)"));
+        other.run("truncate(path, 50)");
+        one.run("pread(f, 4096, 4096)");
+        other.run("truncate(path, 5000)");
+        one.fails(unreadable, "EFAULT");
+        one.run("fstat(f)");
+        one.fails(unreadable, "EFAULT");
+        other.run("assert len(path.read_bytes()) == 5000");
+    }
+
     // The kernel's length is in no answer to a lookup: it has added an append, or has opened the file without its name.
     other.run("path = Path('appended'); path.write_bytes(b'a' * 100)");
     one.run("f = open('appended', O_RDWR | O_DIRECT); g = open('appended', O_WRONLY | O_APPEND)");

@@ -25,6 +25,10 @@ pub(super) struct View {
     answer: Answer,
     /// The length that the kernel has last asked for and got.
     told_length: u64,
+    /// When the kernel was last answered with a new length and without a notice.
+    told_resized: Option<Instant>,
+    /// When the kernel has last got a notice.
+    pub(super) noticed: Option<Instant>,
     /// The least and the greatest length that the kernel may have, if it may have missed a change of the length.
     pub(super) missed: Option<(u64, u64)>,
     /// When the masters were asked for the attributes that the kernel may be relying on.
@@ -73,6 +77,8 @@ impl View {
         let is_stale = pages != Some(known.generation);
         Self {
             told_length: known.entry.length,
+            told_resized: None,
+            noticed: None,
             missed: None,
             told: Some(asked),
             unstored: None,
@@ -141,10 +147,15 @@ impl View {
         }
         if self.has_shrunk || (self.has_grown && !has_several_readers) {
             (self.has_shrunk, self.has_grown) = (false, false);
-            self.forget_missed();
+            self.told_resized = Some(Instant::now());
             return Some(self.length());
         }
         untold.filter(|_| is_for_read && self.stale_from.is_some())
+    }
+
+    /// Returns whether the kernel was answered with a new length at `since` or later, and without a notice.
+    pub(super) fn has_told_resize_since(&self, since: Instant) -> bool {
+        self.told_resized >= Some(since)
     }
 
     /// Records that the kernel gets `stat`, either because it `has_asked` for attributes or with a lookup.
@@ -157,9 +168,6 @@ impl View {
             stat.lifetime = Duration::ZERO;
         }
         if has_asked {
-            if length == self.told_length && length == self.length() {
-                self.forget_missed();
-            }
             self.told_length = length;
         }
         self.told = self.answer.asked().filter(|_| !stat.lifetime.is_zero());
@@ -171,9 +179,12 @@ impl View {
         self.missed = Some((least.min(old), greatest.max(old)));
     }
 
-    /// Records that the kernel takes the present length. It ignores an answer during which it writes.
-    fn forget_missed(&mut self) {
-        self.missed.take_if(|_| self.unstored.is_none());
+    /// Records that the kernel gets `length` for a question that has arrived at `asked`. It ignores an answer during which it writes
+    /// or gets a notice.
+    pub(super) fn answered(&mut self, length: u64, asked: Instant) {
+        if length == self.length() && self.unstored.is_none() && self.noticed < Some(asked) {
+            self.missed = None;
+        }
     }
 
     /// Returns whether the kernel may wrongly take `length` for that of the file. Its own writes can have added to an old length.
@@ -418,6 +429,28 @@ mod tests {
                 assert_eq!((view.take_stale(), view.pages()), (Some(0), Some(generation)));
             }
         }
+    }
+
+    #[test]
+    fn an_answer_with_a_new_length_is_remembered() {
+        let (mut view, began) = (opened(1, 1), Instant::now());
+        view.follow(answer(2, 9));
+        assert!(!view.has_told_resize_since(began));
+        assert_eq!(view.length_without_notice(false, false), Some(9));
+        assert!(view.has_told_resize_since(began));
+        assert!(!view.has_told_resize_since(Instant::now() + Duration::from_secs(1)));
+    }
+
+    #[test]
+    fn the_kernel_may_keep_its_length_until_an_answer_without_a_notice() {
+        let (mut view, asked) = (opened(1, 1), Instant::now());
+        view.follow(answer(2, 9));
+        view.noticed = Some(asked);
+        assert_eq!(view.length_without_notice(false, false), Some(9));
+        view.answered(9, asked);
+        assert!(view.may_kernel_assume(1));
+        view.answered(9, asked + Duration::from_secs(1));
+        assert!(!view.may_kernel_assume(1));
     }
 
     #[test]
