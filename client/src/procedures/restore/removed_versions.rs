@@ -216,7 +216,8 @@ impl Comparison<'_> {
             {
                 continue;
             }
-            let state = BTreeMap::from([(source.clone(), Some(stored(&place.root, &place.path, last, versions)?))]);
+            let own = if is_replaced { versions } else { change.as_slice() };
+            let state = BTreeMap::from([(source.clone(), Some(stored(&place.root, &place.path, last, own)?))]);
             self.aim(source).await?;
             self.replaces = match (self.options.force, is_replaced && self.is_in_place()) {
                 (true, _) => Replaces::Everything,
@@ -287,8 +288,10 @@ impl Comparison<'_> {
                     .or_else(|| is_back.then_some(before))
                     .filter(|version| is_old(version))
                 {
+                    // The file that has moved away was another one, so its permissions do not count.
+                    let own = &versions[usize::from(is_renamed && is_removed)..];
                     list.push(Lost {
-                        old: stored(&place.root, &path, version, versions)?,
+                        old: stored(&place.root, &path, version, own)?,
                         path: match place.former {
                             Some(_) => rebase(&path, &place.path, &self.source)?,
                             None => path,
