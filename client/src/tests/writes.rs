@@ -10,7 +10,7 @@ use tokio::io::AsyncWriteExt as _;
 
 use super::fakes::{CHUNK, Cluster, Mood};
 use super::waiting::{cancel_when, until};
-use crate::{Client, CreateOptions, Error};
+use crate::{Client, ClientTls, CreateOptions, Error};
 
 pub(super) fn path() -> FsPath {
     FsPath::parse("/file").unwrap()
@@ -274,7 +274,9 @@ async fn a_refusal_comes_before_any_byte_and_an_abort_leaves_nothing() {
 #[gabion_simulated_kernel::test]
 async fn after_a_write_that_was_given_up_no_file_appears() {
     let cluster = Cluster::start(1, 3).await;
-    let client = Client::connect(cluster.config()).await.unwrap();
+    // The client must keep its first connection, because a hung master accepts no other.
+    let config = cluster.config().with_tls(Some(ClientTls::Require));
+    let client = Client::connect(config).await.unwrap();
     let path = FsPath::parse("/f").unwrap();
     // It turns out larger than promised: the masters are asked only when it is written.
     let options = CreateOptions {

@@ -36,7 +36,7 @@ fn the_trail_of_an_inode_keeps_its_bytes() {
     assert_eq!(hex(&SnapshotAuthorKey { root: Ino(2), name: "s".into() }.encode()), "79000000000000000273");
     assert_eq!(hex(&LastHolderKey { parent: Ino(2), name: "f".into() }.encode()), "7a000000000000000266");
     assert_eq!(hex(&SuccessorKey { path: path("/f"), removed: Revision(2), namesake: 1 }.encode()), "7b012f66000000000000000002");
-    assert_eq!(hex(&gabion_state::key::RenamedKey { directory: Ino(2), name: path("/f"), ino: Ino(3) }.encode()), "7e00000000000000022f66000000000000000003");
+    assert_eq!(hex(&RenamedKey { directory: Ino(2), name: path("/f"), ino: Ino(3) }.encode()), "7e00000000000000022f66000000000000000003");
     assert_eq!(hex(&TrashedNameKey::of(&path("/d/f~")).encode()), "7d66");
     assert_eq!(hex(&TrashedName { entries: 2, newest: Revision(3) }.encode()), "010203");
     assert_eq!(hex(&LastHolder { ino: Ino(3), removed: None }.encode()), "010300");
