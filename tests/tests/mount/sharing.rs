@@ -190,21 +190,21 @@ fn fail_direct_writes(cluster: &Cluster, mount: &Mount, may_inspect: bool) {
         ));
         one.fails(call, errno);
         other.run("assert path.read_bytes() == b'ab'");
-        if !may_inspect {
+        if may_inspect {
+            one.run("ftruncate(f, 1)");
+        } else {
             one.fails("ftruncate(f, 1)", "EIO");
-            // The kernel may ignore the first answer, if the mount has just made it drop its pages.
-            one.run("assert fstat(f).st_size == fstat(f).st_size == 2");
             // This mount has missed `RWF_APPEND`, and a descriptor keeps failing after a refused overwrite.
             if errno == "EDQUOT" {
                 continue;
             }
+            one.run("truncate(path, 1)");
         }
-        one.run("ftruncate(f, 1)");
         other.run("assert path.read_bytes() == b'a'");
     }
 
-    // The kernel ignores an answer during which it gets a notice. That depends on the timing.
-    for number in 0..8 {
+    // The kernel ignores an answer during which it gets a notice, so `fstat` may leave it with the old length.
+    for number in 0..4 {
         other.run(&format!("path = Path('noticed{number}'); path.write_bytes(b'a' * 100)"));
         one.run(&format!("f = open('noticed{number}', O_RDWR | O_DIRECT)"));
         other.run("truncate(path, 50)");

@@ -245,8 +245,8 @@ impl Handle {
                 | libc::SYS_pwritev2
                 | libc::SYS_io_submit,
             ) => Err(Errno::EIO),
-            Some(number) => Ok(number != libc::SYS_ftruncate),
-            None => Ok(self.may_roll_back.load(Ordering::Relaxed)),
+            Some(libc::SYS_ftruncate) => Ok(false),
+            _ => Ok(self.may_roll_back.load(Ordering::Relaxed)),
         }
     }
 

@@ -25,11 +25,8 @@ pub(super) struct View {
     answer: Answer,
     /// The length that the kernel has last asked for and got.
     told_length: u64,
-    /// When the kernel was last answered with a new length and without a notice.
-    told_resized: Option<Instant>,
-    /// When the kernel has last got a notice.
-    pub(super) noticed: Option<Instant>,
-    /// The least and the greatest length that the kernel may have, if it may have missed a change of the length.
+    /// The least and the greatest length that the kernel may have, if it may have missed a change of the length. Only a
+    /// truncation ends this doubt, because the kernel ignores other answers during which it gets a notice.
     pub(super) missed: Option<(u64, u64)>,
     /// When the masters were asked for the attributes that the kernel may be relying on.
     told: Option<Instant>,
@@ -77,8 +74,6 @@ impl View {
         let is_stale = pages != Some(known.generation);
         Self {
             told_length: known.entry.length,
-            told_resized: None,
-            noticed: None,
             missed: None,
             told: Some(asked),
             unstored: None,
@@ -147,15 +142,9 @@ impl View {
         }
         if self.has_shrunk || (self.has_grown && !has_several_readers) {
             (self.has_shrunk, self.has_grown) = (false, false);
-            self.told_resized = Some(Instant::now());
             return Some(self.length());
         }
         untold.filter(|_| is_for_read && self.stale_from.is_some())
-    }
-
-    /// Returns whether the kernel was answered with a new length at `since` or later, and without a notice.
-    pub(super) fn has_told_resize_since(&self, since: Instant) -> bool {
-        self.told_resized >= Some(since)
     }
 
     /// Records that the kernel gets `stat`, either because it `has_asked` for attributes or with a lookup.
@@ -177,14 +166,6 @@ impl View {
     fn miss(&mut self, old: u64) {
         let (least, greatest) = self.missed.unwrap_or((old, old));
         self.missed = Some((least.min(old), greatest.max(old)));
-    }
-
-    /// Records that the kernel gets `length` for a question that has arrived at `asked`. It ignores an answer during which it writes
-    /// or gets a notice.
-    pub(super) fn answered(&mut self, length: u64, asked: Instant) {
-        if length == self.length() && self.unstored.is_none() && self.noticed < Some(asked) {
-            self.missed = None;
-        }
     }
 
     /// Returns whether the kernel may wrongly take `length` for that of the file. Its own writes can have added to an old length.
@@ -429,28 +410,6 @@ mod tests {
                 assert_eq!((view.take_stale(), view.pages()), (Some(0), Some(generation)));
             }
         }
-    }
-
-    #[test]
-    fn an_answer_with_a_new_length_is_remembered() {
-        let (mut view, began) = (opened(1, 1), Instant::now());
-        view.follow(answer(2, 9));
-        assert!(!view.has_told_resize_since(began));
-        assert_eq!(view.length_without_notice(false, false), Some(9));
-        assert!(view.has_told_resize_since(began));
-        assert!(!view.has_told_resize_since(Instant::now() + Duration::from_secs(1)));
-    }
-
-    #[test]
-    fn the_kernel_may_keep_its_length_until_an_answer_without_a_notice() {
-        let (mut view, asked) = (opened(1, 1), Instant::now());
-        view.follow(answer(2, 9));
-        view.noticed = Some(asked);
-        assert_eq!(view.length_without_notice(false, false), Some(9));
-        view.answered(9, asked);
-        assert!(view.may_kernel_assume(1));
-        view.answered(9, asked + Duration::from_secs(1));
-        assert!(!view.may_kernel_assume(1));
     }
 
     #[test]

@@ -145,7 +145,6 @@ impl Filesystem {
     /// sends no request, and a change of a stale page would undo what other machines have written to it.
     pub(crate) async fn refresh_memory_maps(self: Arc<Self>) {
         loop {
-            let since = Instant::now();
             tokio::time::sleep(REFRESH_PAUSE).await;
             let files = self.files.all().into_iter().filter(|file| file.handles.may_be_mapped());
             for node in Vec::from_iter(files.map(|file| file.node)) {
@@ -154,7 +153,7 @@ impl Filesystem {
                     && self.stat(node).await.is_ok()
                     && let Some(file) = self.files.get(node)
                 {
-                    file.drop_stale_pages_unless_resized(since).await;
+                    file.drop_stale_pages().await;
                 }
             }
         }

@@ -21,15 +21,15 @@ use crate::posix::nodes::{Node, ROOT};
 impl Filesystem {
     /// Returns the attributes of `node` for the kernel, which asks for them before a read or on behalf of a program.
     pub(crate) async fn stat_for_kernel(&self, node: Node, caller: Caller, reader: Option<ReaderId>) -> Result<Stat> {
-        let asked = Instant::now();
         self.files.get(node).inspect(|file| file.end_turn(caller.thread));
         // The kernel asks again before it denies access. No lookup refreshes the mounted directory, although every path begins there.
         if node == ROOT && caller.user != 0 {
+            let asked = Instant::now();
             return Ok(self.learn(node, self.ask(node, AttributeFilter::for_stat()).await?, asked));
         }
         let stat = self.stat(node).await?;
         match self.files.get(node) {
-            Some(file) => Ok(file.stat_for_kernel(reader, asked).await),
+            Some(file) => Ok(file.stat_for_kernel(reader).await),
             None => {
                 self.context.cache.showed_length(&stat);
                 Ok(stat)

@@ -241,9 +241,8 @@ impl OpenFile {
     }
 
     /// Returns the same as an answer to the kernel, and sees to it that its pages agree. It waits as
-    /// [`Self::drop_stale_pages`] does. The kernel names a `reader` if it asks at the start of a `read` call. Its question has
-    /// arrived at `asked`.
-    pub(crate) async fn stat_for_kernel(self: &Arc<Self>, reader: Option<ReaderId>, asked: Instant) -> Stat {
+    /// [`Self::drop_stale_pages`] does. The kernel names a `reader` if it asks at the start of a `read` call.
+    pub(crate) async fn stat_for_kernel(self: &Arc<Self>, reader: Option<ReaderId>) -> Stat {
         self.locate_changes().await;
         let guard = self.lock_pages().await;
         let mut stat = self.stat();
@@ -259,7 +258,6 @@ impl OpenFile {
         }
         let view = &mut self.state().view;
         view.tell(&mut stat, true);
-        view.answered(stat.metadata.entry.length, asked);
         if let Some(reader) = reader {
             self.turns.begin(reader, view.is_shrinking());
         }
@@ -303,7 +301,6 @@ impl OpenFile {
             .is_some_and(|told| self.context.cache.may_kernel_use(told))
         {
             self.context.kernel.drop_attributes(self.node);
-            view.noticed = Some(Instant::now());
         }
     }
 
@@ -350,16 +347,6 @@ impl OpenFile {
         self.drop_locked_pages(&self.lock_pages().await).await;
     }
 
-    /// Does what [`Self::drop_stale_pages`] does, unless the kernel was told a new length at `since` or later. It would ignore that
-    /// answer if the notice came first, and it drops the pages itself when it takes the length.
-    pub(crate) async fn drop_stale_pages_unless_resized(self: &Arc<Self>, since: Instant) {
-        let guard = self.lock_pages().await;
-        let is_resized = self.state().view.has_told_resize_since(since);
-        if !is_resized {
-            self.drop_locked_pages(&guard).await;
-        }
-    }
-
     /// Waits until the kernel may be told about the changes of the file. No other request can do so until the result is dropped.
     async fn lock_pages(&self) -> Arc<OwnedMutexGuard<()>> {
         let guard = Arc::clone(&self.dropping).lock_owned().await;
@@ -386,7 +373,6 @@ impl OpenFile {
         let dropped = tokio::task::spawn_blocking(move || {
             let _guard = guard;
             file.context.kernel.drop_pages(file.node, offset);
-            file.state().view.noticed = Some(Instant::now());
         });
         // It fails only while the process ends.
         let _ = dropped.await;
