@@ -9,7 +9,7 @@ use gabion_client::{Client, CreateOptions, ErrorCode};
 use gabion_tests::cluster::{Cluster, fs_path};
 use gabion_tests::command::Running;
 use gabion_tests::load::{connect, connect_within, get, put};
-use gabion_tests::{DEADLINE, MIB, content, seconds, until};
+use gabion_tests::{DEADLINE, KIB, MIB, content, seconds, until};
 use rustix::process::Signal;
 
 use crate::common::Gate;
@@ -31,13 +31,12 @@ fn with_small_chunks(cluster: &Cluster) -> Client {
 
 /// Starts a cluster and an append of `bytes` to an empty file, and holds the append up when a part of them is there.
 fn held_append(bytes: &[u8]) -> (Cluster, Gate, Client, Running) {
-    // A TLS handshake could time out before it has passed the gate in such small steps.
-    let (cluster, gate) = Gate::start(Cluster::plan().masters(1).plain(), Cluster::masters);
+    let (cluster, gate) = Gate::start(Cluster::plan().masters(1), Cluster::masters);
     let local = cluster.scratch("source");
     std::fs::write(&local, bytes).unwrap();
     let client = with_small_chunks(&cluster);
     let append = cluster.gabion().arg("append").arg(&local).arg(LOG);
-    let writer = gate.hold_midway(append, 512, |_| cluster.stat(LOG).unwrap().length >= 4 * MIB);
+    let writer = gate.hold_midway(append, KIB, |_| cluster.stat(LOG).unwrap().length >= 4 * MIB);
     (cluster, gate, client, writer)
 }
 
