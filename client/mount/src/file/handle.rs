@@ -246,6 +246,8 @@ impl Handle {
                 | libc::SYS_io_submit,
             ) => Err(Errno::EIO),
             Some(libc::SYS_ftruncate) => Ok(false),
+            // Newer kernels treat an asynchronous append as a direct write, whatever the flags are.
+            Some(libc::SYS_io_uring_enter) => Ok(true),
             _ => Ok(self.may_roll_back.load(Ordering::Relaxed)),
         }
     }
