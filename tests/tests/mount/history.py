@@ -141,7 +141,9 @@ def change():
     free = (*dice.choice([path for path in directories if len(path) < 2]), dice.choice(DIRECTORIES))
     directory = dice.choice(directories)
     is_movable = old and len(at(old).left) < MOVES_MAX and at(old) is not at(path)
-    act = dice.choice("write write write upload save mv mv mv ln ln symlink rm rm mkdir mvdir mvdir rmdir snapshot".split())
+    act = dice.choice(
+        "write write write upload save mv mv mv ln ln symlink rm rm mkdir mvdir mvdir rmdir snapshot".split()
+    )
     log.append((act, path, old, directory, free))
     match act:
         case "write" if old and at(old).kind == "file":
@@ -208,13 +210,16 @@ def covered(path, agree):
                 if has_ended and is_own and state.time <= until:
                     searched |= {(node, rest[depth:], state.time, True) for depth in depths}
                 continue
-            is_backup = state.end == "removed" and mode == "plain" and node.renamed and node.renamed[:2] == (directory, rest)
+            is_backup = (
+                state.end == "removed" and mode == "plain" and node.renamed and node.renamed[:2] == (directory, rest)
+            )
             if has_ended and is_here or is_backup and node.renamed[2] <= until:
                 files.add(node)
                 found.add(state)
                 searched |= {(*place, False) for place in (node.left if is_here else node.left[:-1])}
             is_below = state.end != "snapshot" and agree(
-                any(above is directory and names[: len(rest)] == rest for above, names in choice) for choice in state.choices
+                any(above is directory and names[: len(rest)] == rest for above, names in choice)
+                for choice in state.choices
             )
             if is_here and (is_own or node in files) or is_own and is_below and state.time <= until:
                 found.add(state)
@@ -228,7 +233,11 @@ def covered(path, agree):
 def rows(path):
     result = subprocess.run(["gabion", "history", "--json", remote(path)], capture_output=True)
     assert result.returncode == 0 or not os.path.lexists(local(path)), result.stderr
-    return [row for row in json.loads(result.stdout or '{"states": []}')["states"] if row["kind"] != "directory" and row["bytes"] in contents]
+    return [
+        row
+        for row in json.loads(result.stdout or '{"states": []}')["states"]
+        if row["kind"] != "directory" and row["bytes"] in contents
+    ]
 
 
 def check():
