@@ -10,7 +10,7 @@ use gabion_client::procedures::restore::{self, Choice, Options, Source};
 use gabion_client::{Client, Error, ErrorCode};
 
 use super::model::exceptions;
-use super::model::image::{Image, Node, Permissions, ancestors, is_within};
+use super::model::image::{Image, Node, Permissions, SUPERUSER, ancestors, is_within};
 use super::site::insist;
 use super::state::Tree;
 use crate::faults::choose;
@@ -121,10 +121,15 @@ impl Restore<'_> {
             expected.0.values_mut().for_each(|node| node.permissions = None);
         }
         found.check(&expected, facts);
-        if self.knows == Knows::LinksOfEqualPermissions {
+        // Names that keep different owners cannot be one file.
+        let keeps_owners = choice == Choice::KeepOwner;
+        if self.knows == Knows::LinksOfEqualPermissions || keeps_owners {
             let mut files = Vec::new();
             for (path, node) in &mut expected.0 {
-                let file = (node.id, found.0[path].permissions);
+                let Node { id, permissions, .. } = found.0[path];
+                // An image shows the superuser both for that owner and for none, which are different owners.
+                let may_differ = keeps_owners && permissions.is_some_and(|shown| shown.owner == SUPERUSER);
+                let file = (node.id, permissions, may_differ.then_some(id));
                 node.id = files.iter().position(|other| *other == file).unwrap_or(files.len()) as u64;
                 files.push(file);
             }
