@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use gabion_client::procedures::restore::{Choice, Options, Removals, Source};
 use gabion_client::versions::split_version_position;
-use gabion_client::{TrashEntry, TrashRef};
+use gabion_client::{ErrorCode, TrashEntry, TrashRef};
 
 use crate::known::{self, Breach};
 use crate::operators::upgrade;
@@ -128,11 +128,16 @@ impl Lost {
 
 /// Restores everything in the trash of the tree at `site` to another place. Returns the former paths, and the content of each file.
 pub(super) async fn drain(site: &Site) -> Vec<(String, Option<Bytes>)> {
-    let mut found = Vec::new();
+    let mut found = Vec::<(String, _)>::new();
     for entry in entries(site).await {
         let (source, to) = (Source::Trash(TrashRef::Ino(entry.id.ino)), elsewhere());
         let options = Options::default().to(to.clone()).permissions(Choice::Old);
         let result = restores::run(&site.admin, &source, &options).await;
+        // In a versioned tree, a directory brings back what the same operation has removed from it.
+        let has_returned = found.iter().any(|(path, _)| path == path_of(&entry));
+        if has_returned && result.as_ref().is_err_and(|error| error.code() == ErrorCode::NotFound) {
+            continue;
+        }
         result.unwrap_or_else(|error| panic!("{} cannot leave the trash: {}", entry.path, error.report()));
         for (below, node) in site.read(&to).await.0 {
             found.push((format!("{}{below}", path_of(&entry)), node.content));
