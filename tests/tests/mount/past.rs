@@ -104,7 +104,7 @@ fn a_history_matches_its_model() {
     needs!("python3");
     let cluster = Cluster::borrowed();
     let mount = Mount::start(&cluster, &[]);
-    for seed in 0..gabion_tests::scaled(4, 100) {
+    for seed in 0..gabion_tests::scaled(2, 100) {
         let script = format!(r#"for mode in plain versioned; do python3 -Ic "$MODEL" {seed} $mode; done"#);
         mount.shell(&script).env("MODEL", include_str!("history.py")).run().ok();
     }

@@ -403,7 +403,10 @@ fn a_tree_that_has_taken_a_path_closes_the_past_of_the_former_one() {
         if last != "/v/d" {
             world.run(rename("/v/d", last, false)).unwrap();
         }
-        world.act(last, EditAction::Trash { recursive: true }).unwrap();
+        // The renamed tree goes file by file, as in a mount.
+        for at in ["/v/old/f"].into_iter().filter(|_| last == "/v/old").chain([last]) {
+            world.act(at, EditAction::Trash { recursive: true }).unwrap();
+        }
         fill(&mut world);
         for at in ["/v/d", "/v/d/f"].repeat(2) {
             assert_eq!(world.readers("/v/.snapshot/s/d/f"), USERS, "{last}");
