@@ -1,6 +1,6 @@
 //! Finds the removals that have left versions instead of entries of the trash.
 //!
-//! Versions stay at their paths when their directory is renamed. They return to that directory all the same, as entries of the trash do.
+//! Versions stay at their paths when their directory is renamed. A restore still returns them to that directory, like entries of the trash.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -55,7 +55,7 @@ pub(crate) fn run(
         _ => ends::find(tx.rows(), end)?,
     };
     // Old versions are stored at the top of their versioned directory, so no round may write into a part of one. A source that
-    // became such a part before level 6 goes on sending its current files.
+    // was already inside one before level 6 still sends its current files.
     let stays_source = row.state.role == Source
         && !matches!(
             action,
