@@ -1,6 +1,5 @@
 //! What all requests share: clients, settings, caches and memory.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -29,6 +28,7 @@ use crate::cache::recent_content::RecentContent;
 use crate::file::space::Space;
 use crate::filesystem::whiteout;
 use crate::kernel::notices::Kernel;
+use crate::lifecycle::granted::Granted;
 use crate::lifecycle::journal::Journal;
 use crate::lifecycle::journal::format::Origin;
 use crate::lifecycle::mount_table::NestedMounts;
@@ -87,8 +87,8 @@ pub(crate) struct Context {
     pub(crate) writer: Client,
     /// The mounted directory, as it was named.
     pub(crate) directory: FsPath,
-    /// The directories that the key has been granted at some time since the mount began.
-    pub(crate) granted: Mutex<BTreeSet<FsPath>>,
+    /// The directories that the key has been granted at some time.
+    pub(crate) granted: Mutex<Granted>,
     /// Whether the mount began above the key's grants, so that a new grant can add directories to it.
     pub(crate) is_above_grants: bool,
     pub(crate) is_read_only: bool,
@@ -172,6 +172,8 @@ impl Context {
             None => options.acl,
         };
         let rights = client.rights().await?.rights;
+        let mut granted = Granted::load(options);
+        granted.add(rights.grants.iter().map(|grant| grant.path.clone()));
         let journal = Arc::new(Journal::default());
         let writer = client.sibling();
         let channel = Arc::new(client.channel(ChannelOptions {
@@ -195,7 +197,7 @@ impl Context {
             writer,
             directory: directory.clone(),
             is_above_grants: rights.reach(directory.as_str()) == Reach::Ancestor,
-            granted: Mutex::new(rights.grants.into_iter().map(|grant| grant.path).collect()),
+            granted: Mutex::new(granted),
             is_read_only,
             uses_trash: !options.bypass_trash,
             wait,

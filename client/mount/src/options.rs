@@ -42,6 +42,8 @@ pub struct MountOptions {
     pub acl: bool,
     /// Whether owners and groups are stored as numbers instead of names.
     pub numeric_ids: bool,
+    /// Whether a local file passes the key's grants on to later mounts, so that they notice a withdrawal too.
+    pub remember_grants: bool,
     /// Mount flags for the kernel.
     pub flags: Vec<KernelFlag>,
 }
@@ -66,6 +68,7 @@ impl MountOptions {
             gid: None,
             acl: true,
             numeric_ids: false,
+            remember_grants: true,
             flags: Vec::new(),
         }
     }

@@ -112,6 +112,9 @@ fn a_directory_that_is_out_of_reach_does_not_look_empty() {
     ann.may_not(&cluster, "list /");
 }
 
+/// Keeps later mounts from learning of the grants that earlier ones have seen.
+const FORGET_GRANTS: &str = "rm $XDG_STATE_HOME/gabion-mount/*.grants";
+
 #[test]
 fn a_withdrawn_directory_does_not_look_removed() {
     if !is_possible(&["rsync"]) {
@@ -137,6 +140,8 @@ fn a_withdrawn_directory_does_not_look_removed() {
             (code != 0).then_some(())
         });
         mount.run(&format!("ls ./{teams}a; [[ {directory} != / ]] || ls"));
+        let later = self::mount(&cluster, &ann, &[directory]);
+        later.run(&format!("fails 'Permission denied' ls ./{teams}; {FORGET_GRANTS}"));
     }
     assert_eq!(mount(&cluster, &ann, &[]).run("ls teams").trim(), "a");
 }
@@ -168,6 +173,7 @@ fn a_resumed_mount_remembers_a_withdrawn_directory() {
             (mount.shell("ls teams").run().code() != 0).then_some(())
         });
         for crashes in [is_late, !is_late] {
+            mount.run(FORGET_GRANTS);
             if crashes {
                 mount.signal(Signal::KILL);
             }
@@ -175,6 +181,7 @@ fn a_resumed_mount_remembers_a_withdrawn_directory() {
             mount.replace_process(successor).unwrap().wait();
             mount.run("ls . teams/a; fails 'Permission denied' ls teams");
         }
+        mount.run(FORGET_GRANTS);
     }
 }
 

@@ -188,7 +188,7 @@ impl Filesystem {
         }
     }
 
-    /// Fails if the listing of `directory` may lack names because the key has lost a grant since the mount began. `rsync --delete`
+    /// Fails if the listing of `directory` may lack names because the key has lost a grant. `rsync --delete`
     /// and backup programs would take those for removed.
     async fn require_former_grants(&self, directory: Node) -> Result<()> {
         let own = match self.last_answer(directory) {
@@ -201,7 +201,7 @@ impl Filesystem {
         // A new grant must be remembered before a program copies what it shows.
         let may_be_new = self.context.is_above_grants && {
             let (path, granted) = (self.context.probable_path(entry.ino), self.context.granted.lock());
-            path.is_none_or(|path| !granted.iter().any(|known| known.holds(&path)))
+            path.is_none_or(|path| !granted.paths.iter().any(|known| known.holds(&path)))
         };
         if !is_bare && !may_be_new {
             return Ok(());
@@ -218,14 +218,16 @@ impl Filesystem {
             Some(_) | None => true,
         };
         let mut granted = self.context.granted.lock();
-        let count_before = granted.len();
-        granted.extend(rights.grants.iter().map(|grant| grant.path.clone()));
-        if granted.len() > count_before {
-            self.context.journal.record(|| Record::grants(&granted));
+        if granted.add(rights.grants.iter().map(|grant| grant.path.clone())) {
+            self.context.journal.record(|| Record::grants(&granted.paths));
         }
-        let mut lost = granted.iter().filter(|path| is_bare && reach(path) != Reach::Inside);
+        let mut lost = granted
+            .paths
+            .iter()
+            .filter(|path| is_bare && reach(path) != Reach::Inside);
         lost.find(|lost| is_missed(lost)).map_or(Ok(()), |lost| {
-            tracing::warn!(%lost, "a listing ends with EACCES, because the key has lost a grant; unmount and mount again to accept that");
+            let file = granted.file.as_ref().map(|file| file.display().to_string()).unwrap_or_default();
+            tracing::warn!(%lost, %file, "a listing ends with EACCES, because the key has lost a grant; to accept that, unmount and remove this file");
             Err(Errno::EACCES)
         })
     }

@@ -158,6 +158,7 @@ impl Arguments {
             gid: self.gid,
             acl: !self.no_acl,
             numeric_ids: self.numeric_ids,
+            remember_grants: true,
             flags: self.flags.clone(),
         })
     }

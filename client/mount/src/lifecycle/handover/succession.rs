@@ -180,7 +180,7 @@ impl Succession {
             None => self.begin(filesystem, session)?,
         };
         let context = &filesystem.context;
-        context.journal.record(|| Record::grants(&context.granted.lock()));
+        context.journal.record(|| Record::grants(&context.granted.lock().paths));
         Ok(Some(Parking {
             filesystem: Arc::clone(filesystem),
             gate: Arc::clone(&session.gate),
@@ -228,7 +228,7 @@ impl Inheritance {
         session.gate.doubt_changes_up_to(saved.last_doubtful_change);
         // From here on, an end of this process counts as a crash.
         context.journal.attach(&self.kept.journal, saved.clone())?;
-        context.granted.lock().extend(saved.take_grants());
+        context.granted.lock().add(saved.take_grants());
         if let Some(orphan) = filesystem.resume(saved, parked)? {
             context.locks.close_orphan(orphan).await;
         }

@@ -1,0 +1,86 @@
+//! Remembers which directories the key has been granted, so that one whose grant is withdrawn never looks removed.
+//!
+//! A backup script often mounts for each run. A local file therefore passes the paths on to the next mount of the same directory with
+//! the same key. Each path in it follows a zero byte **[format]**.
+
+use std::collections::BTreeSet;
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+
+use gabion_client::FsPath;
+use gabion_protocol::keys::hex;
+use gabion_protocol::output::note;
+use sha2::{Digest as _, Sha256};
+
+use super::directories::{open_private, outside};
+use crate::options::MountOptions;
+
+#[derive(Debug, Default)]
+pub(crate) struct Granted {
+    pub(crate) paths: BTreeSet<FsPath>,
+    /// The file that keeps `paths`, unless no directory is writable.
+    pub(crate) file: Option<PathBuf>,
+}
+
+impl Granted {
+    /// Returns what the earlier mounts with these `options` have remembered.
+    pub(crate) fn load(options: &MountOptions) -> Self {
+        if !options.remember_grants {
+            return Self::default();
+        }
+        let key = &options.config.key;
+        let hash = Sha256::digest(format!("{} {} {}", key.cluster, key.holder, options.directory.as_str()));
+        let name = format!("{}.grants", hex(&hash[..16]));
+        let mut directories = outside(&options.mountpoint, "/var/lib").into_iter();
+        directories
+            .find_map(|directory| Self::read(directory.join(&name)).ok())
+            .unwrap_or_default()
+    }
+
+    fn read(file: PathBuf) -> io::Result<Self> {
+        open_private(&file)?;
+        let bytes = std::fs::read(&file)?;
+        let text = String::from_utf8_lossy(&bytes);
+        let paths = text.split('\0').filter_map(|path| FsPath::parse(path).ok()).collect();
+        let file = Some(file);
+        Ok(Self { paths, file })
+    }
+
+    /// Remembers `paths`, and returns whether any of them is new.
+    pub(crate) fn add(&mut self, paths: impl IntoIterator<Item = FsPath>) -> bool {
+        let new = paths.into_iter().filter(|path| self.paths.insert(path.clone()));
+        let text = String::from_iter(new.map(|path| format!("\0{}", path.as_str())));
+        if let Some(file) = self.file.as_ref().filter(|_| !text.is_empty())
+            && let Err(error) = append(file, &text)
+        {
+            note(format_args!(
+                "warning: cannot remember the key's grants in {}: {error}",
+                file.display()
+            ));
+        }
+        !text.is_empty()
+    }
+}
+
+fn append(path: &Path, text: &str) -> io::Result<()> {
+    let mut file = open_private(path)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_later_mount_knows_the_grants_of_all_earlier_ones() {
+        let directory = tempfile::tempdir().unwrap();
+        let read = || Granted::read(directory.path().join("state/ann.grants")).unwrap();
+        let paths = ["/a", "/b c"].map(|path| FsPath::parse(path).unwrap());
+        for (mut mount, path) in [read(), read()].into_iter().zip(&paths) {
+            assert!(mount.add([path.clone()]));
+        }
+        assert!(!read().add(paths.clone()));
+        assert_eq!(read().paths, BTreeSet::from(paths));
+    }
+}
