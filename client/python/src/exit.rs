@@ -153,7 +153,7 @@ fn install_handler() -> bool {
     unsafe { on_exit(handler, std::ptr::null_mut()) == 0 }
 }
 
-/// Other C libraries do not reveal the status, so the program is assumed to have succeeded.
+/// Other C libraries do not reveal the status, so it counts as a failure if a file waits for it.
 #[cfg(not(target_env = "gnu"))]
 fn install_handler() -> bool {
     unsafe extern "C" {
@@ -162,7 +162,11 @@ fn install_handler() -> bool {
     }
 
     extern "C" fn handler() {
-        if settle(0) != 0 {
+        let is_awaited = runtime::current().is_ok() && !POSTPONED.lock().is_empty();
+        if is_awaited {
+            say("this C library hides the exit status; close each file before `sys.exit`");
+        }
+        if settle(if is_awaited { FAILURE } else { 0 }) != 0 {
             _exit(FAILURE);
         }
     }
