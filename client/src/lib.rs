@@ -106,6 +106,8 @@ pub use api::admin::StoredExtent;
 pub use api::admin::{Operator, ScrubStarted};
 pub use api::builder::ClientBuilder;
 pub use api::client::{Client, Removed};
+#[doc(hidden)]
+pub use api::clock::Clocks;
 pub use api::file::File;
 #[doc(hidden)]
 pub use api::mount::channel::{Channel, ChannelOptions};

@@ -120,6 +120,7 @@ fn use_setting(kind: Kind, head: &Parts, body: &[u8]) -> S3Result {
         version: None,
         head: &crate::access::policy::Head::of("PutObject", &head.uri, &head.headers),
         now_ms: 0,
+        lead_ms: 0,
         client: Peer::default(),
         retention: crate::access::policy::RetentionDays::Absent,
     };

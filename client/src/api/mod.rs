@@ -4,7 +4,7 @@ pub(crate) mod admin;
 pub mod buffered;
 pub(crate) mod builder;
 pub(crate) mod client;
-mod clock;
+pub(crate) mod clock;
 pub(crate) mod file;
 pub(crate) mod mount;
 pub(crate) mod namespace;

@@ -27,6 +27,12 @@ impl Problem {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, message)
     }
 
+    pub(crate) fn clocks_differ() -> Self {
+        Self::unavailable(
+            "The clocks of the console and the leader differ too much. `gabion admin health` names the wrong one.",
+        )
+    }
+
     pub(crate) fn not_found(path: &FsPath) -> Self {
         Self::new(StatusCode::NOT_FOUND, format!("There is no file or folder at {path}."))
     }

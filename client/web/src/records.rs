@@ -15,7 +15,6 @@ use gabion_client::{
 use gabion_protocol::Timeline;
 use gabion_protocol::access::hidden::HIDDEN_PREFIX;
 use gabion_protocol::limits::LIST_PAGE_MAX;
-use gabion_protocol::process::wall_ms;
 use parking_lot::Mutex;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hmac;
@@ -74,6 +73,17 @@ impl Records {
         }
     }
 
+    /// Returns the time by which records expire. A console whose clock is behind must not prolong them.
+    pub(crate) fn now_ms(&self) -> i64 {
+        self.client.clocks().later_ms()
+    }
+
+    /// Returns the end of access that is to last for `ms`, or `None` if the clocks differ by more. One that is ahead must not prolong it.
+    pub(crate) fn end_after(&self, ms: i64) -> Option<i64> {
+        let clocks = self.client.clocks();
+        Some(clocks.earlier_ms() + ms).filter(|end_ms| *end_ms > clocks.later_ms())
+    }
+
     /// Encrypts `value` so that it can be opened only for the same `purpose`, and only until `until_ms`.
     pub(crate) fn seal(&self, purpose: &str, until_ms: i64, value: &impl Serialize) -> String {
         let (nonce, mut bytes) = (
@@ -96,7 +106,7 @@ impl Records {
             .open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(purpose), rest)
             .ok()?;
         let (until_ms, value): (i64, T) = serde_json::from_slice(plain).ok()?;
-        (wall_ms() < until_ms).then_some(value)
+        (self.now_ms() < until_ms).then_some(value)
     }
 
     /// Returns a name of 24 characters that stands for `secret`, and does not reveal it.
@@ -188,12 +198,13 @@ impl Records {
 
     /// Does `work` while no other request on any console works on `subject`.
     pub(crate) async fn locked<T>(&self, subject: &str, work: impl Future<Output = T>) -> Result<T, Error> {
-        while let Err(error) = self.put((LOCKS, subject), wall_ms() + LOCK_MS, &(), false).await {
+        let leader_ms = || self.client.clocks().leader_ms;
+        while let Err(error) = self.put((LOCKS, subject), leader_ms() + LOCK_MS, &(), false).await {
             if !exists(&error) {
                 return Err(error);
             }
             match self.client.stat(&self.path(LOCKS, subject)?).await {
-                Ok(lock) if lock.modified_ms < wall_ms() => self.remove(LOCKS, subject).await?,
+                Ok(lock) if lock.modified_ms < leader_ms() => self.remove(LOCKS, subject).await?,
                 _ => tokio::time::sleep(LOCK_POLL).await,
             }
         }

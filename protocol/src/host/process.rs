@@ -133,15 +133,20 @@ pub fn is_disk_full_message(text: &str) -> bool {
     .any(|words| text.contains(words))
 }
 
-/// Returns the wall clock in microseconds since 1970. It grows with each call, even if the clock is set back. The hints of writes
-/// carry the leader's reading of it.
+/// Returns the wall clock in microseconds since 1970. It grows with each call, even if the clock is set back a little. Clients follow
+/// the leader's reading of it, for the hints of writes and for expiry.
 #[must_use]
 pub fn write_time_us() -> u64 {
     use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-    static NEXT: AtomicU64 = AtomicU64::new(0);
-    let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
-    NEXT.fetch_max(u64::try_from(now.as_micros()).unwrap_or(0), Relaxed);
-    NEXT.fetch_add(1, Relaxed)
+    /// A clock that is set back further was wrong, and its error must not outlast the correction.
+    const SETBACK_MAX_US: u64 = 60_000_000;
+    static LAST: AtomicU64 = AtomicU64::new(0);
+    let now_us = u64::try_from(std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros()).unwrap_or(0);
+    let after = |last_us: u64| match last_us.checked_sub(now_us) {
+        Some(..SETBACK_MAX_US) => last_us + 1,
+        _ => now_us,
+    };
+    after(LAST.update(Relaxed, Relaxed, after))
 }
 
 #[cfg(test)]

@@ -343,6 +343,16 @@ fn a_wrong_clock_prolongs_no_credentials() {
     let key = s3.add_key(&["expired", "--expires", &jiff::Timestamp::now().to_string()]);
     read().key(&key).fails(403, "InvalidAccessKeyId");
 
+    read().presigned_2(41 * DAY_SECONDS).ok();
+    read().presigned_2(3600).fails(403, "AccessDenied");
+    raw(&behind, &read().presigned_head(3600)).fails(403, "AccessDenied");
+    let form = |seconds| {
+        let form = behind.form("data", "posted").condition(json!({ "key": "posted" }));
+        form.signed(seconds).with("bytes")
+    };
+    form(3600).ok();
+    form(-1).fails(403, "AccessDenied");
+
     let ahead = start_with_clock(&cluster, "+40d");
     let ask = |days: i64| {
         let seconds = (days * DAY_SECONDS).to_string();
@@ -351,4 +361,18 @@ fn a_wrong_clock_prolongs_no_credentials() {
     ask(1).fails(503, "ServiceUnavailable");
     let expiry: jiff::Timestamp = ask(50).ok().one("Expiration").parse().unwrap();
     assert!(expiry.as_second() < wall_ms() / 1000 + 51 * DAY_SECONDS, "{expiry}");
+
+    let deny_reads = |operator: &str, days: i64| {
+        let mut denial = statement("Deny", "*", &["GetObject"], "/*");
+        let seconds = wall_ms() / 1000 + days * DAY_SECONDS;
+        denial["Condition"] = json!({ operator: { "aws:EpochTime": seconds } });
+        put_policy(&s3, &[denial]).ok();
+    };
+    deny_reads("DateGreaterThan", -1);
+    read().fails(403, "AccessDenied");
+    deny_reads("DateLessThan", 1);
+    let early = ahead.request("GET", "/data/k").age(-40 * DAY_SECONDS);
+    early.fails(403, "AccessDenied");
+    deny_reads("DateGreaterThan", 1);
+    read().ok();
 }

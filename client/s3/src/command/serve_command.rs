@@ -25,7 +25,6 @@ use crate::objects::hashing::HashThreads;
 use crate::pipeline::dispatch::Dispatcher;
 use crate::pipeline::gatekeeper::Gatekeeper;
 use crate::pipeline::screen::Screen;
-use crate::pipeline::signers::ExpiryClock;
 use crate::pipeline::verified::Gateway;
 use crate::settings::expiry::Expiry;
 use crate::settings::{Settings, SettingsCache, Stored};
@@ -64,7 +63,7 @@ pub(crate) async fn run(common: &Common, serve: Serve, stop: BoxFuture<'_, io::R
     let has_first_key = first_key(&keys, &serve.access_key_id, chosen_secret).await?;
     adoption::start(Arc::clone(&store), keys.clone()).await;
     announce(common, &serve, address, has_first_key, &store).await?;
-    tokio::spawn(store.client().clone().report_clock_periodically());
+    tokio::spawn(Arc::clone(&store).compare_clocks_periodically());
 
     let removal = if serve.now { Removal::ForGood } else { Removal::ToTrash };
     let settings = Arc::new(SettingsCache::new(Arc::clone(&store)));
@@ -73,7 +72,6 @@ pub(crate) async fn run(common: &Common, serve: Serve, stop: BoxFuture<'_, io::R
         settings: Arc::clone(&settings),
         keys,
         first_key: serve.access_key_id.clone(),
-        clock: ExpiryClock::default(),
         region: common.region_name().to_owned(),
         is_region_fixed: common.region.is_some(),
         removal,

@@ -10,7 +10,6 @@ use gabion_client::terminal::text::count;
 use gabion_client::versions::{Governance, Retention, RetentionMode, VERSIONS_DIRECTORY, VersionId, archived_path};
 use gabion_client::{AttributeChange, AttributeFilter, FsPath, Metadata, Precondition};
 use gabion_protocol::messages::master::VERSION_SEPARATOR;
-use gabion_protocol::process::wall_ms;
 
 use super::baseline::{self, Baseline, Field};
 use super::context::Import;
@@ -213,10 +212,10 @@ fn governance(copy: &Metadata) -> Governance {
     }
 }
 
-/// Whether `copy` has a lock that the import must respect. If this machine's clock is ahead, the masters still enforce it.
-fn is_locked(copy: &Metadata) -> bool {
+/// Whether `copy` has a lock that the import must respect.
+fn is_locked(import: &Import, copy: &Metadata) -> bool {
     let binds = |retention: Retention| {
-        retention.until_ms > wall_ms()
+        retention.until_ms > import.bucket.client.clocks().earlier_ms()
             && (retention.mode == RetentionMode::Compliance || governance(copy) == Governance::Respect)
     };
     let version = versions::info(copy);
@@ -255,7 +254,7 @@ async fn drop_uninsertable(
             continue;
         }
         let readable = match copy {
-            Some(copy) if is_locked(copy) => Err(Trouble::Refused("it is locked".to_owned())),
+            Some(copy) if is_locked(import, copy) => Err(Trouble::Refused("it is locked".to_owned())),
             Some(copy) if Baseline::present(copy) != Baseline::recorded(copy) => {
                 Err(Trouble::Refused("it was changed in Gabion".to_owned()))
             }
@@ -316,7 +315,12 @@ async fn synchronize(import: &Arc<Import>, object: &Object, listed: &[Listed], s
         .then(|| plan.spare_overwritten(listed, &copies))
         .flatten()
         .filter(|_| import.source.is_versioned && object.bucket.client.is_upgraded());
-    if plan.outdated.iter().chain(&displaced).any(|&at| is_locked(&stored[at])) {
+    if plan
+        .outdated
+        .iter()
+        .chain(&displaced)
+        .any(|&at| is_locked(import, &stored[at]))
+    {
         let why = "the source has replaced a version that is locked in Gabion";
         return Err(Trouble::Refused(why.to_owned()));
     }
@@ -330,7 +334,7 @@ async fn synchronize(import: &Arc<Import>, object: &Object, listed: &[Listed], s
             placeholders.push(at);
         } else if !listed_ids.contains(copy.id.as_str()) && import.source.has_version(key, Some(&copy.id)).await? {
             is_hidden = true;
-        } else if options.delete && is_locked(&stored[at]) {
+        } else if options.delete && is_locked(import, &stored[at]) {
             omit(
                 import,
                 object,

@@ -11,7 +11,6 @@ use gabion_client::versions::VersionChange;
 use gabion_client::{
     AttributeChange, AttributeFilter, ChangeOptions, CreateOptions, DirOptions, Metadata, Precondition,
 };
-use gabion_protocol::process::wall_ms;
 use hyper::HeaderMap;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -242,11 +241,12 @@ pub(super) async fn copy(
             changeable(import, &original, headers, is_newest),
             expected(import, &original, headers)
         )?;
+        let now_ms = import.bucket.client.clocks().earlier_ms();
         // A folder is no version, so it can get only a retention that still lasts.
         changeable
             .lock
             .retention
-            .take_if(|retention| object.is_directory() && retention.until_ms <= wall_ms());
+            .take_if(|retention| object.is_directory() && retention.until_ms <= now_ms);
         let baseline = changeable.baseline();
         changes.extend((baseline != Baseline::default()).then(|| baseline.attribute()));
         let Changeable { tags, lock, acl } = changeable;
@@ -394,8 +394,9 @@ fn follow(
 ) -> (Vec<AttributeChange>, Option<Baseline>) {
     let (theirs, ours, recorded) = (wanted.baseline(), Baseline::present(copy), Baseline::recorded(copy));
     let (mut changes, mut baseline) = (Vec::new(), recorded.clone());
+    let now_ms = import.bucket.client.clocks().earlier_ms();
     let [retention, stored] =
-        [wanted.lock, Lock::of(copy)].map(|lock| lock.retention.filter(|retention| retention.until_ms > wall_ms()));
+        [wanted.lock, Lock::of(copy)].map(|lock| lock.retention.filter(|retention| retention.until_ms > now_ms));
     for field in Field::ALL {
         let (name, is_old) = (field.name(), versions::info(copy).is_old);
         if theirs.agrees(&ours, field) {

@@ -7,7 +7,6 @@ use futures_util::{StreamExt as _, TryStreamExt as _};
 use gabion_client::objects::{TAGS, upload_began_ms};
 use gabion_client::{FileVersion, Metadata};
 use gabion_protocol::checksum::RunningCrc;
-use gabion_protocol::process::wall_ms;
 use hyper::header::{ETAG, HeaderName};
 use hyper::{HeaderMap, StatusCode};
 use s3s::dto::Range;
@@ -288,7 +287,8 @@ async fn join(
     }
     let with_conditions = conditions::of_completion(&upload.directory, headers)?;
     let mut destination = Destination::prepare(object, &with_conditions, None).await?;
-    destination.lock = Lock::of_upload(&upload.directory, wall_ms())?.or(destination.lock);
+    let now_ms = request.gateway.store.clocks().earlier_ms();
+    destination.lock = Lock::of_upload(&upload.directory, now_ms)?.or(destination.lock);
     let Parts {
         sources,
         contents,

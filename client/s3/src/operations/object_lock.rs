@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use gabion_client::Precondition;
 use gabion_client::versions::VersionChange;
-use gabion_protocol::process::wall_ms;
 use hyper::HeaderMap;
 use s3s::{HttpResponse, S3Result, s3_error};
 
@@ -36,7 +35,7 @@ pub(crate) async fn put_retention(request: &Arc<Verified>) -> S3Result<HttpRespo
     let retention = locks::parse_retention(document.word("Mode")?, document.word("RetainUntilDate")?);
     let retention = retention.map_err(malformed)?;
     let rights = Rights {
-        retention: RetentionDays::of(retention, wall_ms()),
+        retention: RetentionDays::of(retention),
         ..Rights::clone(&request.rights())
     };
     rights.check_object(Action::PutObjectRetention, &request.key, request.version)?;

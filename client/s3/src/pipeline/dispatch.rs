@@ -100,6 +100,11 @@ impl Dispatcher {
                 (Some(signer), signature)
             }
         };
+        if signer.is_some() && !head.headers.contains_key(AUTHORIZATION) {
+            // Like a key, a presigned URL must not last longer because one clock is behind.
+            self.screen
+                .check(&head, &self.domain, self.gateway.store.clocks().later_ms())?;
+        }
         self.check_unspent(signature)?;
         let reserved = None;
         let response = self.run(head, Sender { signer, body, reserved }, state).await?;
@@ -160,7 +165,8 @@ impl Dispatcher {
                 let signer = Signer::find(&self.gateway.keys, &claim.access_key, form.field(TOKEN)).await?;
                 claim.verify(signer.secret())?;
                 place.assign(&signer.key);
-                (Some(signer), forms::check_policy(&form, &bucket, wall_ms())?)
+                let now_ms = self.gateway.store.clocks().later_ms();
+                (Some(signer), forms::check_policy(&form, &bucket, now_ms)?)
             }
             None => self.screen.check_anonymous().map(|()| (None, forms::ANY_LENGTH))?,
         };
@@ -213,6 +219,7 @@ impl Dispatcher {
                 client: state.client,
                 head: Head::of(route.name, &head.uri, &head.headers),
                 allows_anonymous: self.screen.allows_anonymous,
+                lead_ms: self.gateway.store.clocks().lead_ms(),
             }),
             action: route.action,
             bucket: path.get_bucket_name().unwrap_or_default().to_owned(),

@@ -17,7 +17,7 @@ use crate::http::headers::header;
 use crate::http::request::RequestBody;
 use crate::http::response::plain_xml;
 use crate::objects::attributes::xml_time;
-use crate::pipeline::signers::Signer;
+use crate::pipeline::signers::{Signer, check_valid};
 use crate::pipeline::verified::Gateway;
 use crate::store;
 
@@ -106,10 +106,10 @@ impl AssumeRole {
                 "AssumeRole is not available until `gabion admin upgrade finish` has run."
             ));
         }
-        gateway.clock.check(&gateway.store, &parent).await?;
-        let (earlier_ms, later_ms) = gateway.clock.range_ms(&gateway.store).await?;
-        let asked_ms = (earlier_ms / 1000 + self.seconds) * 1000;
-        if asked_ms <= later_ms {
+        let clocks = gateway.store.clocks();
+        check_valid(&parent, clocks)?;
+        let asked_ms = (clocks.earlier_ms() / 1000 + self.seconds) * 1000;
+        if asked_ms <= clocks.later_ms() {
             return Err(s3_error!(
                 ServiceUnavailable,
                 "The credentials would expire at once, because the clocks of the gateway and the leader differ."

@@ -19,7 +19,7 @@ use crate::http::request::{RequestBody, RequestState};
 use crate::objects::hashing::HashThreads;
 use crate::objects::imported::NamedId;
 use crate::objects::versions;
-use crate::pipeline::signers::ExpiryClock;
+use crate::pipeline::signers;
 use crate::settings::SettingsCache;
 use crate::store::removal::Removal;
 use crate::store::{Bucket, Object, Store};
@@ -31,7 +31,6 @@ pub(crate) struct Gateway {
     pub(crate) keys: KeyStore,
     /// The name that the gateway gives to its first key.
     pub(crate) first_key: String,
-    pub(crate) clock: ExpiryClock,
     pub(crate) region: String,
     /// Whether `region` was configured. If not, clients may name any region.
     pub(crate) is_region_fixed: bool,
@@ -193,7 +192,7 @@ impl Verified {
     /// Fails with `AccessDenied` unless the current settings of the bucket allow everything in the head of the request.
     pub(crate) async fn authorize(&self) -> S3Result {
         for key in self.requester.keys() {
-            self.gateway.clock.check(&self.gateway.store, key).await?;
+            signers::check_valid(key, self.gateway.store.clocks())?;
         }
         let Some(action) = self.action else {
             return self.requester.check_listing_buckets().map(drop);

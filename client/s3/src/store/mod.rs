@@ -10,13 +10,14 @@ pub(crate) mod rotation;
 pub(crate) mod uploads;
 pub(crate) mod versions;
 
+use std::convert::Infallible;
 use std::sync::Arc;
 
 use futures_util::{Stream, TryStreamExt as _, stream};
 use gabion_client::objects::{self, DIRECTORY_MARKER, ETAG};
 use gabion_client::versions::{VERSIONS_DIRECTORY, VersionId};
 use gabion_client::{
-    At, AttributeChange, AttributeFilter, AttributeUpdate, ChangeOptions, Client, DirOptions, Error, ErrorCode,
+    At, AttributeChange, AttributeFilter, AttributeUpdate, ChangeOptions, Client, Clocks, DirOptions, Error, ErrorCode,
     FileReader, FsPath, Ino, Metadata, Precondition, Requirement,
 };
 use gabion_protocol::limits::LIST_PAGE_MAX;
@@ -122,6 +123,16 @@ impl Store {
     /// Returns the client for a new request.
     pub(crate) fn client(&self) -> &Client {
         &self.clients[self.rotation.lock().choose(self.clients.len(), monotonic())]
+    }
+
+    /// Returns the present. Only the first client is sure to have heard from the leader.
+    pub(crate) fn clocks(&self) -> Clocks {
+        self.clients[0].clocks()
+    }
+
+    /// Keeps [`Self::clocks`] and the leader informed of each other's time.
+    pub(crate) async fn compare_clocks_periodically(self: Arc<Self>) -> Infallible {
+        self.clients[0].clone().report_clock_periodically().await
     }
 
     /// Returns whether the masters have recently answered a query about the directory.

@@ -45,8 +45,12 @@ impl Client {
                     help,
                 ))
             };
-            let is_locked =
-                |info: VersionInfo| info.has_legal_hold || info.retention.is_some_and(|lock| lock.until_ms > wall_ms());
+            let is_locked = |info: VersionInfo| {
+                info.has_legal_hold
+                    || info
+                        .retention
+                        .is_some_and(|lock| lock.until_ms > self.clocks().leader_ms)
+            };
             if found.version_info().is_some_and(is_locked) {
                 return refuse(ErrorCode::Retained, "is locked", "wait until its lock ends, or lift it");
             }

@@ -1,4 +1,5 @@
-//! The clock that gives writes the times in their hints. It follows the leader's, so salvage can compare the writes of all machines.
+//! The clock that follows the leader's. It gives writes the times in their hints, so salvage can compare the writes of all machines.
+//! It is also the second opinion on whether something has expired.
 //!
 //! It runs on the time since boot, which nobody sets. This machine's wall clock only supplies the first guess.
 
@@ -20,6 +21,8 @@ pub(crate) struct WriteClock(Mutex<State>);
 struct State {
     /// A time since boot, and the leader's time since 1970 at that moment.
     anchor: (Duration, Duration),
+    /// Whether a leader has told the time. One of release 0.4.0 does not.
+    is_read: bool,
     /// The time since boot at which the next reading is due.
     due: Duration,
     /// The last time that a write has got.
@@ -36,6 +39,7 @@ impl Default for WriteClock {
     fn default() -> Self {
         Self(Mutex::new(State {
             anchor: (boottime(), UNIX_EPOCH.elapsed().unwrap_or_default()),
+            is_read: false,
             due: Duration::ZERO,
             last_us: 0,
         }))
@@ -56,9 +60,18 @@ impl WriteClock {
         if !(shown..=shown + round_trip).contains(&state.at(now)) {
             state.anchor = (now, shown);
         }
+        state.is_read = true;
         if round_trip < ROUND_TRIP_MAX {
             state.due = now + READING_LIFETIME;
         }
+    }
+
+    /// Returns the leader's time in milliseconds since 1970, if it is known.
+    pub(crate) fn leader_ms(&self) -> Option<i64> {
+        let state = self.0.lock();
+        i64::try_from(state.at(boottime()).as_millis())
+            .ok()
+            .filter(|_| state.is_read)
     }
 
     /// Returns the time of a write that begins now, in microseconds since 1970. It grows with each call, even if the leader's clock is
@@ -80,9 +93,11 @@ mod tests {
     #[test]
     fn writes_get_the_time_of_the_leader_and_keep_their_order() {
         let clock = WriteClock::default();
+        assert_eq!(clock.leader_ms(), None);
         let mut last_us = 0;
         for (leader_day, day) in [(5, 5), (90_000, 90_000), (7, 90_000)] {
             clock.end_reading(boottime(), leader_day * DAY_US);
+            assert_eq!(clock.leader_ms().unwrap().unsigned_abs() * 1000 / DAY_US, leader_day);
             let written_us = clock.next_us();
             assert!(written_us > last_us);
             assert_eq!(written_us / DAY_US, day);

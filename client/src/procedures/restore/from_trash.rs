@@ -200,7 +200,8 @@ impl Comparison<'_> {
         let mut versions = self.removed_versions(which, &mut removals, continued.as_ref()).await?;
         let is_top = |(entry, _): &Removal| named == Some(entry.id.ino) && entry.entry.is_directory();
         let spends_number = is_gone && removals.len() + versions.len() > 1 && removals.iter().any(is_top);
-        let begun = Undoing::new(which, &removals, &versions).filter(|_| self.keeps_choice(spends_number));
+        let begun = Undoing::new(which, &removals, &versions, self.client.clocks().leader_ms)
+            .filter(|_| self.keeps_choice(spends_number));
         let records = Vec::from_iter(removals.extract_if(.., |(entry, _)| is_directory_record(entry)));
         self.follow_renames(&mut removals, &mut versions).await?;
         if let Some(undoing) = &continued {

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_protocol::access::hidden::{HIDDEN_PREFIX, VERSION_ORIGINAL, VERSIONS_LOST_UNTIL};
 use gabion_protocol::messages::master::split_version_position;
-use gabion_protocol::process::wall_ms;
 
 use super::comparison::{Comparison, Old, Origin, Replaces, above, filter, is_old, known};
 use crate::procedures::tree::lookup::is_absent;
@@ -179,7 +178,9 @@ impl Comparison<'_> {
             .await?
             .and_then(|found| found.settings?.version_expiry_ms);
         // More versions may expire while they are listed, so the setting counts too.
-        let due_ms = expiry_ms.map_or(i64::MIN, |ms| wall_ms().saturating_sub_unsigned(ms));
+        let due_ms = expiry_ms.map_or(i64::MIN, |ms| {
+            self.client.clocks().later_ms().saturating_sub_unsigned(ms)
+        });
         let lost = self.read_mark(&root, VERSIONS_LOST_UNTIL).await?;
         let lost_ms = <[u8; 8]>::try_from(lost.as_slice()).map_or(i64::MIN, i64::from_be_bytes);
         let expired_ms = due_ms.max(lost_ms);

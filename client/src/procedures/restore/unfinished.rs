@@ -6,7 +6,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gabion_protocol::process::wall_ms;
 use serde::{Deserialize, Serialize};
 
 use super::comparison::{Comparison, above, all, known};
@@ -57,14 +56,14 @@ pub(super) fn rival_paths(path: &FsPath, which: Removals) -> Vec<FsPath> {
 
 impl Undoing {
     /// Describes the choice of `removals` and `versions`, which are sorted from the newest on.
-    pub(super) fn new(which: Removals, removals: &[Removal], versions: &[Lost]) -> Option<Self> {
+    pub(super) fn new(which: Removals, removals: &[Removal], versions: &[Lost], started_ms: i64) -> Option<Self> {
         let removals = removals
             .iter()
             .map(|(entry, _)| ((entry.removed_ms, revision(entry)), operation_of(entry)));
         let all = removals.chain(versions.iter().map(|lost| (lost.when, lost.operation)));
         Some(Self {
             request: request_of(which),
-            started_ms: wall_ms(),
+            started_ms,
             first_ms: all.clone().map(|(when, _)| when.0).min()?,
             last: all.clone().map(|(when, _)| when.1).max()?,
             operation: all.clone().next()?.1,
@@ -120,7 +119,7 @@ impl Comparison<'_> {
         let Some(undoing) = found.filter(|undoing| undoing.request == request_of(which)) else {
             return Ok(None);
         };
-        let age_ms = u64::try_from(wall_ms().saturating_sub(undoing.started_ms)).unwrap_or(0);
+        let age_ms = u64::try_from(self.client.clocks().leader_ms.saturating_sub(undoing.started_ms)).unwrap_or(0);
         Ok((age_ms <= self.client.trash_summary().await?.keep_ms).then_some(undoing))
     }
 

@@ -8,7 +8,6 @@ mod migrate;
 use gabion_client::{FsPath, Identity};
 use gabion_protocol::keys::{Delegate, split_delegate};
 use gabion_protocol::messages::master::{PublicLink, PublicLinkChange, PublicLinkQuery};
-use gabion_protocol::process::wall_ms;
 use hyper::StatusCode;
 
 use crate::console::Console;
@@ -40,7 +39,10 @@ impl Console {
         }
         let link = Link {
             token: random_token(),
-            until_ms: wall_ms() + days * 86_400_000,
+            until_ms: self
+                .records
+                .end_after(days * 86_400_000)
+                .ok_or_else(Problem::clocks_differ)?,
             files: files.clone(),
             found: files.find_shareable(path).await?,
         };

@@ -11,7 +11,6 @@ pub(crate) mod simulated;
 
 use std::sync::LazyLock;
 
-use gabion_protocol::process::wall_ms;
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq as _;
@@ -113,7 +112,9 @@ impl Console {
     async fn send_to(&self, provider: &Provider, return_to: String, asking: Asking) -> Result<Response> {
         let (address, attempt) = provider.begin(return_to, asking).await?;
         let mut response = response::redirect(&address);
-        let sealed = self.records.seal("attempt", wall_ms() + ATTEMPT_MS, &attempt);
+        let sealed = self
+            .records
+            .seal("attempt", self.records.now_ms() + ATTEMPT_MS, &attempt);
         self.set_cookie(&mut response, &attempt_cookie(&attempt.state), &sealed, ATTEMPT_MS);
         Ok(response)
     }
@@ -144,15 +145,14 @@ impl Console {
             Finished::Again(asking) => return self.send_to(provider, attempt.return_to, asking).await,
         };
         let (person, subject) = (confirmed.person.clone(), confirmed.account.subject.clone());
+        let until_ms = self.records.end_after(SESSION_MS).ok_or_else(Problem::clocks_differ)?;
         let (token, series) = (random_token(), self.enter(confirmed).await?);
         tracing::info!(person = person.name, subject, groups = ?person.groups, "signed in");
         let session = Session {
             name: person.name,
             series,
         };
-        self.records
-            .put((SESSIONS, &token), wall_ms() + SESSION_MS, &session, false)
-            .await?;
+        self.records.put((SESSIONS, &token), until_ms, &session, false).await?;
         let mut response = response::redirect(&attempt.return_to);
         self.set_cookie(&mut response, "session", &token, SESSION_MS);
         self.set_cookie(&mut response, &attempt_cookie(state), "", 0);
@@ -167,7 +167,7 @@ impl Console {
             self.set_cookie(
                 &mut response,
                 "key",
-                &self.records.seal(&THIS_RUN, wall_ms() + SESSION_MS, &()),
+                &self.records.seal(&THIS_RUN, self.records.now_ms() + SESSION_MS, &()),
                 SESSION_MS,
             );
         } else if self.authenticate(request).await?.is_none() {

@@ -71,6 +71,8 @@ pub(crate) struct Question<'a> {
     pub(crate) client: Peer,
     pub(crate) head: &'a Head,
     pub(crate) now_ms: i64,
+    /// How far the leader's clock is ahead of `now_ms`.
+    pub(crate) lead_ms: i64,
     pub(crate) retention: RetentionDays,
 }
 
@@ -163,10 +165,22 @@ impl Statement {
         };
         self.actions.contains(&question.action)
             && self.covers(question.bucket, key, question.signer)
-            && self
-                .conditions
+            && self.holds(question)
+    }
+
+    /// One wrong clock must not give access. So a grant needs its conditions to hold on both clocks, and a denial on either.
+    fn holds(&self, question: &Question<'_>) -> bool {
+        let holds_after = |ms: i64| {
+            let now_ms = question.now_ms.saturating_add(ms);
+            let question = Question { now_ms, ..*question };
+            self.conditions
                 .iter()
-                .all(|condition| condition.holds(question, self.is_denial))
+                .all(|condition| condition.holds(&question, self.is_denial))
+        };
+        match self.is_denial {
+            true => holds_after(0) || holds_after(question.lead_ms),
+            false => holds_after(0) && holds_after(question.lead_ms),
+        }
     }
 
     /// Returns the text that the resources are compared with.

@@ -33,6 +33,7 @@ fn ask(policy: &Policy, action: Action, resource: &str, head: &Head) -> Answer {
         client: Peer::default(),
         head,
         now_ms: NOW_MS,
+        lead_ms: 0,
         retention: RetentionDays::Absent,
     })
 }

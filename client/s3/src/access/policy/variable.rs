@@ -10,6 +10,8 @@ use s3s::dto::CopySource;
 use super::{Action, Question, Target};
 use crate::http::headers::{header, parameter};
 
+const DAY_MS: i64 = 86_400_000;
+
 /// A property of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Variable {
@@ -91,16 +93,13 @@ pub(crate) enum RetentionDays {
     Absent,
     /// It is in the body. The policy gives the most favourable answer, and must be asked again once the body has arrived.
     NotYetKnown,
-    /// The days until it ends. As in MinIO, a part of a day counts as a whole one.
-    Remaining(i64),
+    /// The time at which it ends.
+    Until(i64),
 }
 
 impl RetentionDays {
-    pub(crate) fn of(retention: Option<Retention>, now_ms: i64) -> Self {
-        const DAY_MS: i64 = 86_400_000;
-        retention.map_or(Self::Absent, |retention| {
-            Self::Remaining((retention.until_ms - now_ms + DAY_MS - 1).div_euclid(DAY_MS))
-        })
+    pub(crate) fn of(retention: Option<Retention>) -> Self {
+        retention.map_or(Self::Absent, |retention| Self::Until(retention.until_ms))
     }
 }
 
@@ -231,7 +230,8 @@ impl Variable {
             (Self::RetentionDays, _) => match question.retention {
                 RetentionDays::Absent => Value::Absent,
                 RetentionDays::NotYetKnown => Value::Unknown,
-                RetentionDays::Remaining(days) => Value::Number(days),
+                // As in MinIO, a part of a day counts as a whole one.
+                RetentionDays::Until(ms) => Value::Number((ms - question.now_ms + DAY_MS - 1).div_euclid(DAY_MS)),
             },
             (Self::Time, _) => Value::Number(question.now_ms.div_euclid(1000)),
             (Self::Username, _) => text(question.signer),

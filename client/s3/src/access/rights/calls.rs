@@ -1,6 +1,5 @@
 //! The actions that a request needs, besides the main action of its operation.
 
-use gabion_protocol::process::wall_ms;
 use hyper::{HeaderMap, Method, Uri};
 use s3s::S3Result;
 
@@ -29,7 +28,7 @@ pub(crate) fn retention(action: Action, headers: &HeaderMap) -> RetentionDays {
         Action::PutObjectRetention => RetentionDays::NotYetKnown,
         Action::PutObject => {
             let asked = locks::parse_retention(header(headers, locks::MODE), header(headers, locks::UNTIL));
-            RetentionDays::of(asked.unwrap_or_default(), wall_ms())
+            RetentionDays::of(asked.unwrap_or_default())
         }
         _ => RetentionDays::Absent,
     }

@@ -38,6 +38,8 @@ pub(crate) struct Requester {
     pub(crate) head: Head,
     /// Whether the gateway was started with `--allow-anonymous`.
     pub(crate) allows_anonymous: bool,
+    /// How far the leader's clock is ahead of the gateway's.
+    pub(crate) lead_ms: i64,
 }
 
 impl Requester {
@@ -139,6 +141,7 @@ impl Requester {
             client: self.client,
             head: &self.head,
             now_ms: wall_ms(),
+            lead_ms: self.lead_ms,
             retention: RetentionDays::Absent,
         }
     }

@@ -94,6 +94,24 @@ pub(super) async fn a_write_lease_lasts_only_while_it_is_renewed() {
     assert_clean().await;
 }
 
+/// Keys, sessions and links expire by that clock too, so its error must not outlast a correction.
+pub(super) async fn a_client_follows_the_clock_of_the_leader_when_it_is_corrected() {
+    const DAY_MS: i64 = 86_400_000;
+    form::<3>(&[]).await;
+    let client = connect(|_| ()).await;
+    for days in [40, -40, 0] {
+        for master in ["m1", "m2", "m3"] {
+            cluster::host(master).shift_wall_clock(days * DAY_MS);
+        }
+        run::until(
+            "the client knows the leader's time",
+            Duration::from_secs(30),
+            async || client.trash_all().await.is_ok() && (client.clocks().lead_ms() - days * DAY_MS).abs() < 1000,
+        )
+        .await;
+    }
+}
+
 /// One master's wall clock is a year ahead, and another's is a year behind.
 pub(super) async fn leaders_with_wrong_clocks_expire_nothing() {
     const YEAR_MS: i64 = 366 * 86_400_000;

@@ -74,6 +74,7 @@ pub(crate) const ALL: &[Scenario] = scenarios![
     a_stripe_with_too_few_shards_is_unreadable_until_one_returns,
     a_write_lease_lasts_only_while_it_is_renewed,
     leaders_with_wrong_clocks_expire_nothing,
+    a_client_follows_the_clock_of_the_leader_when_it_is_corrected,
     an_emptied_server_is_filled_again,
     many_unknown_replicas_stay_until_an_operator_accepts_them,
     outdated_masters_delete_nothing_that_they_have_forgotten,
