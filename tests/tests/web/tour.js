@@ -84,14 +84,17 @@ main(async () => {
     const painter = setInterval(() => canvas.getContext("2d").fillRect(Math.random() * 300, 50, 9, 9), 20);
     recorder.ondataavailable = ({ data }) => parts.push(data) && new Blob(parts).size > 1000 && recorder.stop();
     recorder.start(100);
-    await new Promise((resolve) => (recorder.onstop = resolve));
+    await new Promise((resolve, reject) => {
+      recorder.onstop = resolve;
+      recorder.onerror = ({ error }) => reject(error);
+    });
     clearInterval(painter);
     return [...new Uint8Array(await new Blob(parts).arrayBuffer())];
   });
   await put("/lab/Archive/Talk.webm", Buffer.from(video));
   await page.goto(`${origin}/files/lab/Archive/Talk.webm`);
-  const width = (video) => video.videoWidth || new Promise((resolve) => (video.onloadedmetadata = video.onerror = () => resolve(video.videoWidth)));
-  assert.equal(await page.locator("video").evaluate(width), 300);
+  await page.waitForFunction(() => document.querySelector("video").videoWidth || document.querySelector("video").error, null, { polling: 100 });
+  assert.equal(await page.locator("video").evaluate((video) => video.videoWidth), 300);
 
   // Yesterday's file takes three clicks, and today's stays in the history. A restriction that Samba has stored since then stays.
   await gabion("xattr", "set", "/lab/Budget.csv", "security.NTACL", "restricted");
