@@ -1,7 +1,8 @@
 //! The one function that decides who may read the past.
 //!
 //! A person may read an earlier state only if they could read it then, and can read that inode now. This includes the directories
-//! above it. For a deleted inode, its last permissions and its last place count. If those are unknown, only the owner may read.
+//! above it, and whatever has taken its path. For a deleted inode, its last permissions and its last place count. If those are unknown,
+//! only the owner may read.
 
 use super::{ACCESS_ACL, Account, Guard, OWNER_BITS, PastAccess, Permissions, SEARCH};
 

@@ -66,12 +66,16 @@ impl<'a> Narrowing<'a> {
         // The last permissions of a replaced file are those of the files that have followed it, wherever they are now.
         let has_successors = old.was_replaced && kind == NewEntry::File && pair.present.is_none();
         if is_stored || has_successors {
-            // A file that already has the old content reveals nothing new.
+            // A file that already has the old content reveals nothing new, and neither does a directory that has stayed.
+            let has_stayed = pair
+                .present
+                .as_ref()
+                .is_some_and(|found| found.entry.ino == old.found.entry.ino);
             let past = old
                 .found
                 .past
                 .iter()
-                .filter(|_| !pair.is_same || kind == NewEntry::Directory);
+                .filter(|_| !pair.is_same || kind == NewEntry::Directory && !has_stayed);
             for guard in past.flat_map(|past| &past.entries) {
                 let mut last = relaxed(guard.permissions(), pair.present.is_some() || has_successors);
                 (last.default_acl, last.windows_acl) = (sides[0].default_acl.clone(), sides[0].windows_acl.clone());

@@ -64,14 +64,16 @@ pub fn of_path(rows: &dyn Rows, path: &FsPath, place: &Place) -> Result<Option<B
     )?;
     let top = trace.snapshot(rows, names.next().unwrap_or_default())?;
     let top = top.ok_or_else(|| Refusal::NotFound { path: path.clone() })?;
-    let (mut directories, mut ino) = (Vec::new(), top.ino);
+    let (mut directories, mut ino, mut way) = (Vec::new(), top.ino, top.way);
     for name in names {
+        let entry = DentryKey::new(ino, name);
         directories.push(ino);
-        ino = history::require(rows, &DentryKey::new(ino, name), Some(at))?.ino;
+        ino = history::require(rows, &entry, Some(at))?.ino;
+        way.push(entry);
     }
     let mut passed = closed(rows, trace.inodes, None)?;
     passed.extend(closed(rows, directories, Some(at))?);
-    let mut sides = Sides::in_snapshot(rows, place, &top.way)?;
+    let mut sides = Sides::in_snapshot(rows, place, &way)?;
     sides.then.retain(|directory| !passed.contains(directory));
     sides.now.retain(|directory| !passed.contains(directory));
     Ok(Some(sides.finish()))
@@ -98,10 +100,10 @@ fn closed(rows: &dyn Rows, directories: Vec<Ino>, at: Option<Revision>) -> Resul
 }
 
 impl Sides {
-    /// Describes a `place` in a snapshot. The directories on `way` count as having been above it.
+    /// Describes a `place` in a snapshot. `way` has the entries that led to it from the snapshot's directory.
     pub(super) fn in_snapshot(rows: &dyn Rows, place: &Place, way: &[DentryKey]) -> Result<Self, RowsError> {
         let then = closed(rows, Vec::from_iter(way.iter().map(|entry| entry.parent)), place.at)?;
-        let mut sides = Self::new(rows, place, Some(then), place.ino)?;
+        let mut sides = Self::new(rows, place, (Some(then), taken_ways(rows, way, place.ino)?), place.ino)?;
         // Only Samba can apply an ACL of Windows, and it sees the old one.
         let windows_acl = |at| {
             let attributes = history::get(rows, &AttributesKey(place.ino), at)?;
@@ -130,11 +132,27 @@ impl Sides {
             then.extend(closed(rows, directories, None)?);
         }
         let original = place.inode.last_place().and_then(|last| last.original);
-        Self::new(rows, place, then, original.unwrap_or(place.ino)).map(Some)
+        let taken = match place.inode.is_old_version() {
+            true => path_of_version(rows, &place.inode)?,
+            false => taken_since_removal(rows, place)?,
+        };
+        Self::new(
+            rows,
+            place,
+            (then, Vec::from_iter(taken)),
+            original.unwrap_or(place.ino),
+        )
+        .map(Some)
     }
 
-    /// Completes the directories that were above `place` with the present side, which is that of the inode `subject`.
-    fn new(rows: &dyn Rows, place: &Place, then: Option<Closed>, subject: Ino) -> Result<Self, RowsError> {
+    /// Completes the directories that were above `place` with the present side. That is the inode `subject`, wherever it is or was last,
+    /// and whatever has `taken` the path that `place` had.
+    fn new(
+        rows: &dyn Rows,
+        place: &Place,
+        (then, taken): (Option<Closed>, Vec<String>),
+        subject: Ino,
+    ) -> Result<Self, RowsError> {
         let own = trail::guard(rows, place.ino, &place.inode, place.at)?;
         let mut visible = Vec::new();
         for (ino, guard) in then.unwrap_or_else(|| unknown(&own.owner)) {
@@ -175,13 +193,8 @@ impl Sides {
             true => Vec::new(),
             false => sides.take_linked(rows, place)?,
         };
-        if !is_live
-            && let Some((top, below)) = path_then(rows, place)?
-            && let path = format!("{}/{below}", top.trim_end_matches('/'))
-            && paths::reach(rows, &path) == Reach::Inside
-        {
-            let skipped = path.matches('/').count() - below.matches('/').count();
-            sides.add_namesakes(rows, (&path, skipped), place.inode.is_directory())?;
+        for path in taken.iter().filter(|path| paths::reach(rows, path) == Reach::Inside) {
+            sides.add_namesakes(rows, path, place.inode.is_directory())?;
         }
         if !is_live && !place.inode.is_directory() {
             let mut earlier = vec![(place.clone(), last_place.clone())];
@@ -276,7 +289,7 @@ impl Sides {
             is_outside = paths::reach(rows, &path) != Reach::Inside;
             above = (!is_outside).then_some(directories);
             if !is_outside && (inode.is_none() || lookup::path_of(rows, ino)?.as_ref() != Some(&path)) {
-                self.add_namesakes(rows, (&path, 0), is_directory)?;
+                self.add_namesakes(rows, &path, is_directory)?;
             }
         }
         if let Some(version) = inode.filter(|inode| above.is_none() && inode.is_old_version()) {
@@ -296,15 +309,10 @@ impl Sides {
         Ok(place)
     }
 
-    /// Adds the live entries on a `path` of a removed inode, after the `skipped` ones. A copy may have taken the place of a whole tree.
-    fn add_namesakes(
-        &mut self,
-        rows: &dyn Rows,
-        (path, skipped): (&str, usize),
-        is_directory: bool,
-    ) -> Result<(), RowsError> {
+    /// Adds the live entries on a `path` that an earlier state had. A copy may have taken the place of a whole tree.
+    fn add_namesakes(&mut self, rows: &dyn Rows, path: &str, is_directory: bool) -> Result<(), RowsError> {
         let trace = Trace::new(rows, path.split('/').skip(1).collect())?;
-        for (depth, ino) in trace.inodes.into_iter().enumerate().skip(skipped) {
+        for (depth, ino) in trace.inodes.into_iter().enumerate() {
             let (inode, is_last) = (key::require(rows, &InodeKey(ino))?, depth == trace.names.len());
             if is_last && inode.is_directory() == is_directory {
                 self.entries.push(trail::guard(rows, ino, &inode, None)?);
@@ -369,31 +377,49 @@ fn is_live(inode: &Inode) -> bool {
     inode.has_name() && !inode.is_old_version()
 }
 
-/// Returns the path of a `place` in a snapshot or among the versions, as a live directory and the names below it. A tree is often
-/// renamed before it is removed, so its last path may be another one. Returns `None` for a file whose directory is live.
-fn path_then(rows: &dyn Rows, place: &Place) -> Result<Option<(String, String)>, RowsError> {
-    let Some((mut directory, name)) = place.inode.place() else {
+/// Returns the paths that `way` stands for now, from each of its names that another entry has taken. It led to `ino` in a snapshot.
+fn taken_ways(rows: &dyn Rows, way: &[DentryKey], ino: Ino) -> Result<Vec<String>, RowsError> {
+    let mut taken = Vec::new();
+    for (depth, entry) in way.iter().enumerate() {
+        let former = way.get(depth + 1).map_or(ino, |next| next.parent);
+        if key::get(rows, entry)?.is_some_and(|present| present.ino != former)
+            && let Some(top) = lookup::path_of(rows, entry.parent)?
+        {
+            let below = String::from_iter(way[depth..].iter().flat_map(|entry| ["/", entry.name.as_str()]));
+            taken.push(format!("{}{below}", top.trim_end_matches('/')));
+        }
+    }
+    Ok(taken)
+}
+
+/// Returns the path from which `place` went to the trash, if another entry has taken one of its names since.
+fn taken_since_removal(rows: &dyn Rows, place: &Place) -> Result<Option<String>, RowsError> {
+    let (top, below) = match place.inode.has_name() {
+        true => lookup::climb(rows, place.inode.parent.clone())?,
+        false => (place.ino, String::new()),
+    };
+    let Some(removal) = key::get(rows, &TrashKey(top))? else {
         return Ok(None);
     };
-    if !place.inode.is_directory() && lookup::path_of(rows, directory)?.is_some() {
-        return Ok(None);
-    }
-    if place.inode.is_old_version() {
-        let (_, stored) = lookup::climb(rows, place.inode.parent.clone())?;
-        let split = stored.split_once(&format!("/{VERSIONS_DIRECTORY}/"));
-        return Ok(split.and_then(|(top, key)| Some((top.to_owned(), split_version_position(key)?.0.to_owned()))));
-    }
-    let mut below = name.to_owned();
-    for _ in (0..DEPTH_MAX).take_while(|_| place.at.is_some()) {
-        if let Some(top) = lookup::path_of(rows, directory)? {
-            return Ok(Some((top, below)));
+    let mut directory = Ino::ROOT;
+    for name in removal.path.names() {
+        match key::get(rows, &DentryKey::new(directory, name))? {
+            Some(entry) if entry.since.0 >= removal.revision() => return Ok(Some(format!("{}{below}", removal.path))),
+            Some(entry) => directory = entry.ino,
+            None => break,
         }
-        let Some(inode) = history::get(rows, &InodeKey(directory), place.at)? else {
-            break;
-        };
-        (directory, below) = (inode.parent.ino, format!("{}/{below}", inode.parent.name));
     }
     Ok(None)
+}
+
+/// Returns the path of an old `version`. It belongs to that path, whatever is there now.
+fn path_of_version(rows: &dyn Rows, version: &Inode) -> Result<Option<String>, RowsError> {
+    let (top, stored) = lookup::climb(rows, version.parent.clone())?;
+    let split = stored.split_once(&format!("/{VERSIONS_DIRECTORY}/"));
+    Ok(split.filter(|_| top == Ino::ROOT).and_then(|(versioned, position)| {
+        let (key, _) = split_version_position(position)?;
+        Some(format!("{versioned}/{}", key.trim_end_matches('/')))
+    }))
 }
 
 /// Returns what stands for directories whose permissions are unknown.

@@ -393,33 +393,78 @@ fn a_tree_that_has_taken_a_path_closes_the_past_of_the_former_one() {
             world.set_access(at, 0o755, "ann");
         }
     };
-    for (last, is_versioned) in [("/v/d", false), ("/v/old", false), ("/v/old", true)] {
-        let mut world = World::unversioned();
+    let stories = [
+        "trash d",
+        "mv d old",
+        "mv d old; trash old",
+        "mv d old; trash old/f",
+        "mv d old; trash old/f; trash old",
+        "trash d/f; mv d old",
+    ];
+    for (story, is_versioned) in stories.into_iter().flat_map(|story| [(story, false), (story, true)]) {
+        let (mut world, about) = (World::unversioned(), (story, is_versioned));
         if is_versioned {
             world.change("/v", VersionChange::Enable).unwrap();
         }
         fill(&mut world);
         world.take_snapshot("/v", "s");
-        if last != "/v/d" {
-            world.run(rename("/v/d", last, false)).unwrap();
-        }
-        // The renamed tree goes file by file, as in a mount.
-        for at in ["/v/old/f"].into_iter().filter(|_| last == "/v/old").chain([last]) {
-            world.act(at, EditAction::Trash { recursive: true }).unwrap();
+        world.put("/v/d/f", b"y").unwrap();
+        world.set_access("/v/d/f", 0o755, "ann");
+        world.take_snapshot("/v", "t");
+        for step in story.split("; ") {
+            let words = Vec::from_iter(step.split(' ').map(|word| format!("/v/{word}")));
+            match &words[1..] {
+                [from, to] => world.run(rename(from, to, false)),
+                [at, ..] if is_versioned => world.run(remove(at, true)),
+                _ => world.act(&words[1], EditAction::Trash { recursive: true }),
+            }
+            .unwrap();
         }
         fill(&mut world);
         for at in ["/v/d", "/v/d/f"].repeat(2) {
-            assert_eq!(world.readers("/v/.snapshot/s/d/f"), USERS, "{last}");
-            world.set_access(at, 0o700, "ann");
-            assert_eq!(world.readers("/v/.snapshot/s/d/f"), ["ann"], "{last}, {at}");
-            let states = world.earlier("root", "/v/d/f").0;
-            assert!(
-                states.iter().all(|state| !allows(&state.metadata, "bob")),
-                "{last}, {at}"
-            );
-            world.set_access(at, 0o755, "ann");
-            world.wait(2 * DAY_MS);
+            for (mode, expected) in [(0o700, &["ann"][..]), (0o755, &USERS)] {
+                world.set_access(at, mode, "ann");
+                for file in ["/v/.snapshot/s/d/f", "/v/.snapshot/t/d/f"] {
+                    assert_eq!(world.readers(file), expected, "{about:?}, {at}, {file}");
+                }
+                let states = world.earlier("root", "/v/d/f").0;
+                let is_closed = states.iter().all(|state| !allows(&state.metadata, "bob"));
+                assert_eq!(is_closed, mode == 0o700, "{about:?}, {at}");
+            }
+            world.wait(DAY_MS * 3 / 4);
         }
+    }
+}
+
+#[test]
+fn a_copy_closes_the_past_of_a_live_tree_wherever_their_directory_moves() {
+    let mut world = World::unversioned();
+    let fill = |world: &mut World, directories: &[&str]| {
+        for at in directories {
+            world.run(mkdir(at)).unwrap();
+            world.set_access(at, 0o755, "ann");
+        }
+        world.put("/v/a/d/f", b"x").unwrap();
+        world.set_access("/v/a/d/f", 0o644, "ann");
+    };
+    fill(&mut world, &["/v/a", "/v/a/d"]);
+    world.take_snapshot("/v", "s");
+    world.take_snapshot("/v/a/d", "own");
+    world.run(rename("/v/a/d", "/v/old", false)).unwrap();
+    fill(&mut world, &["/v/a/d"]);
+    world.run(rename("/v/a", "/v/b", false)).unwrap();
+    assert_eq!(world.readers("/v/.snapshot/s/a/d/f"), USERS);
+    for at in ["/v/b", "/v/b/d", "/v/b/d/f"] {
+        world.set_access(at, 0o700, "ann");
+        for file in ["/v/.snapshot/s/a/d/f", "/v/old/.snapshot/s/f"] {
+            assert_eq!(world.readers(file), ["ann"], "{at}, {file}");
+        }
+        assert_eq!(
+            world.readers("/v/old/.snapshot/own/f"),
+            USERS,
+            "it has moved with its directory"
+        );
+        world.set_access(at, 0o755, "ann");
     }
 }
 
