@@ -87,11 +87,14 @@ pub(crate) fn store(tx: &mut Tx<'_>, holder: &Identity, mut new: KeyRestriction)
 }
 
 /// Returns the binding for a grant on `path` that `holder` gets now. Whatever had that path earlier counts as another directory, except
-/// while a former grant of `holder` worked there.
+/// while a former grant of `holder` worked there. The grant of a history is the operator's consent to read all of that.
 fn new_binding(rows: &dyn Rows, path: &FsPath, holder: &Identity) -> Result<Binding, RowsError> {
     let Some((directory, since)) = present_since(rows, path)? else {
         return Ok(Binding::Awaited);
     };
+    if history_of(path).is_some() {
+        return Ok(Binding::to(Some(directory)));
+    }
     let mut granted = key::get(rows, &GrantedPathKey::of(path))?.unwrap_or_default().0;
     let mut displaced = match granted.remove(&holder.id) {
         Some(Binding::Bound { displaced, .. }) => displaced,
@@ -278,18 +281,28 @@ fn note_displacement(binding: &mut Binding, is_displaced: bool, now: u64) {
 pub(super) fn was_foreign(rows: &dyn Rows, rights: &Rights, path: &FsPath, revision: u64) -> Result<bool, RowsError> {
     let mut is_covered = false;
     for grant in rights.grants.iter().filter(|grant| grant.path.holds(path)) {
-        let granted = key::get(rows, &GrantedPathKey::of(&grant.path))?.unwrap_or_default().0;
-        if !granted.values().any(|binding| binding.was_displaced(revision)) {
-            return Ok(false);
-        }
-        let holders = with_groups(rows, &rights.key)?;
-        let own = Vec::from_iter(holders.iter().filter_map(|holder| granted.get(&holder.id)));
-        if own.is_empty() || !own.iter().all(|binding| binding.was_displaced(revision)) {
+        if !is_true_of_bindings(rows, rights, &grant.path, |binding| binding.was_displaced(revision))? {
             return Ok(false);
         }
         is_covered = true;
     }
     Ok(is_covered)
+}
+
+/// Returns whether the holder of `rights` has the grant on `path` through bindings that all pass `test`.
+pub(super) fn is_true_of_bindings(
+    rows: &dyn Rows,
+    rights: &Rights,
+    path: &FsPath,
+    test: impl Fn(&Binding) -> bool,
+) -> Result<bool, RowsError> {
+    let granted = key::get(rows, &GrantedPathKey::of(path))?.unwrap_or_default().0;
+    if !granted.values().any(&test) {
+        return Ok(false);
+    }
+    let holders = with_groups(rows, &rights.key)?;
+    let own = Vec::from_iter(holders.iter().filter_map(|holder| granted.get(&holder.id)));
+    Ok(!own.is_empty() && own.into_iter().all(test))
 }
 
 /// Returns the holder of the client key `name`, and the groups whose grants it has.

@@ -1,16 +1,18 @@
 //! Lets a confined key read the history of its directory, although the snapshot or the archive belongs to a directory above it.
 //!
 //! A path in a snapshot or an archive is judged by the present path that it stands for. The key may pass through the directories on
-//! the way, but cannot list them.
+//! the way, but cannot list them. A history lacks the periods since its grant in which another directory had the path.
 
-use gabion_protocol::access::{Reach, Right};
+use gabion_protocol::access::{Reach, Right, history_of};
+use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
 use gabion_protocol::messages::master::VERSIONS_DIRECTORY;
 use gabion_protocol::path::FsPath;
 
-use super::inodes;
+use super::{granted_directories, inodes};
 use crate::history::lookup;
 use crate::history::slot::Slot;
+use crate::store::key::{self, Binding, InodeKey, SnapshotKey};
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::ApplyError;
 
@@ -32,8 +34,72 @@ pub(crate) fn reach(rows: &dyn Rows, path: &FsPath) -> Result<Reach, RowsError> 
     } else {
         return Ok(Reach::Outside);
     }
-    let present = FsPath::parse(&format!("/{}", names.join("/")));
-    Ok(present.map_or(Reach::Outside, |present| reach_of_present(rows, &present)))
+    let Ok(present) = FsPath::parse(&format!("/{}", names.join("/"))) else {
+        return Ok(Reach::Outside);
+    };
+    match has_gaps(rows, &present)? {
+        true => reach_between_gaps(rows, path, &present),
+        false => Ok(reach_of_present(rows, &present)),
+    }
+}
+
+/// As [`reach`], for a `path` that stands for a `present` one whose history has gaps.
+fn reach_between_gaps(rows: &dyn Rows, path: &FsPath, present: &FsPath) -> Result<Reach, RowsError> {
+    let (names, mut revisions) = (Vec::from_iter(path.names()), Vec::new());
+    let find = |depth: usize| lookup::descend(rows, Ino::ROOT, names[..depth].iter().copied(), None);
+    if let Some(at) = names.iter().position(|name| *name == SNAPSHOT_DIRECTORY) {
+        // The snapshot may belong to any directory above.
+        for depth in 0..=at {
+            if let (Some(root), Some(&name)) = (find(depth)?, names.get(at + 1)) {
+                let name = name.to_owned();
+                revisions.extend(key::get(rows, &SnapshotKey { root, name })?.map(|snapshot| snapshot.moment.0));
+            }
+        }
+    } else if let Some(ino) = find(names.len())? {
+        let inode = key::require(rows, &InodeKey(ino))?;
+        // A directory of the archive mixes the versions of all periods.
+        if inode.is_directory() {
+            return Ok(Reach::Ancestor);
+        }
+        revisions.push(inode.parent.since.0);
+    }
+    for revision in revisions {
+        if !covers(rows, present, revision)? {
+            return Ok(Reach::Outside);
+        }
+    }
+    Ok(Reach::Inside)
+}
+
+/// Returns whether the reader of `rows` has a history that includes what was at `path` at `revision`.
+pub(crate) fn covers(rows: &dyn Rows, path: &FsPath, revision: u64) -> Result<bool, RowsError> {
+    has_history(rows, path, |binding| binding.was_displaced(revision))
+}
+
+/// Returns whether the reader of `rows` has the history of `path`, but not for all times.
+fn has_gaps(rows: &dyn Rows, path: &FsPath) -> Result<bool, RowsError> {
+    let has_gap = |binding: &Binding| matches!(binding, Binding::Bound { displaced, .. } if !displaced.is_empty());
+    Ok(reach_of_present(rows, path) == Reach::Inside && !has_history(rows, path, has_gap)?)
+}
+
+/// Returns whether the reader of `rows` has the history of `path` through a binding that is not excluded.
+fn has_history(rows: &dyn Rows, path: &FsPath, is_excluded: impl Fn(&Binding) -> bool) -> Result<bool, RowsError> {
+    let Some(rights) = rows.rights() else {
+        return Ok(true);
+    };
+    for grant in &rights.grants {
+        if history_of(&grant.path).is_some_and(|top| top.holds(path) && rights.allows(Right::Read, &top))
+            && !granted_directories::is_true_of_bindings(rows, rights, &grant.path, &is_excluded)?
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Returns whether the old version `ino`, which is at or below `path`, falls into a gap of the reader's history.
+pub(crate) fn hides_version(rows: &dyn Rows, path: &FsPath, ino: Ino) -> Result<bool, RowsError> {
+    Ok(has_gaps(rows, path)? && inodes::reach(rows, ino)? != Reach::Inside)
 }
 
 /// Refuses the request unless the reader of `rows` may read the old versions at and below `slot`.

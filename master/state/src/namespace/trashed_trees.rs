@@ -56,7 +56,7 @@ fn removals_of(rows: &dyn Rows, path: &FsPath, through: Option<Ino>) -> Result<V
         for (_, top) in key::scan_prefix::<TrashPathKey>(rows, &TrashPathKey::prefix(above), REMOVALS_MAX)? {
             let removal = key::require(rows, &TrashKey(top.ino))?;
             if removal.deadline > now
-                && !paths::hides(rows, &removal)?
+                && shows(rows, &removal, path)?
                 && !trash_rows::is_directory_record(rows, top.ino)?
                 && let Some((ino, entry)) = descend(rows, top.ino, &names[depth..], through)?
             {
@@ -70,6 +70,12 @@ fn removals_of(rows: &dyn Rows, path: &FsPath, through: Option<Ino>) -> Result<V
         None => (removal.removed.0, Reverse(0), removal.removed),
     });
     Ok(all)
+}
+
+/// Returns whether the reader of `rows` may see what went to the trash from `path`, as a part of `removal`.
+pub(crate) fn shows(rows: &dyn Rows, removal: &TrashRecord, path: &FsPath) -> Result<bool, RowsError> {
+    let is_granted = paths::allows(rows, Need::READ, &removal.path) || past::covers(rows, path, removal.revision())?;
+    Ok(is_granted && !paths::hides(rows, removal)?)
 }
 
 /// Follows `names` from the directory `ino`. The way must include the inode `through`.
@@ -104,9 +110,7 @@ pub(crate) fn locate(rows: &dyn Rows, directory: Ino) -> Result<(Found, FsPath),
     };
     let removal = key::get(rows, &TrashKey(top))?.ok_or_else(missing)?;
     let path = FsPath::parse(&format!("{}{below}", removal.path)).map_err(|_| missing())?;
-    let is_visible =
-        paths::allows(rows, Need::READ, &removal.path) || past::reach_of_present(rows, &path) == Reach::Inside;
-    if !is_visible || paths::hides(rows, &removal)? || removal.deadline <= lookup::now(rows)? {
+    if !shows(rows, &removal, &path)? || removal.deadline <= lookup::now(rows)? {
         return Err(missing().into());
     }
     Ok((

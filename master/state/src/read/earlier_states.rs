@@ -23,7 +23,7 @@ use crate::history::slot::Slot;
 use crate::history::{absences, lookup, trail, version_index};
 use crate::namespace::snapshot_search::{self, Sighting, Trace};
 use crate::namespace::symlinks::{self, FinalSymlink};
-use crate::namespace::{entries, trash_rows};
+use crate::namespace::{entries, trash_rows, trashed_trees};
 use crate::store::key::{
     self, AttributesKey, FormerPlace, HistoryKey, Inode, InodeKey, Key as _, LastStateKey, RenamedKey, Snapshot,
     SnapshotAuthorKey, SnapshotKey, TrashKey, TrashPathKey, TrashRecord, Value as _,
@@ -210,6 +210,9 @@ impl Search<'_> {
 
     /// Adds a `place` in the trash or among the old versions. If its file has ended there, this follows the names that it had `until` then.
     fn add_kept(&mut self, (place, file): (&Place, Ino), found: Found, until: Option<u64>) -> Result<(), RowsError> {
+        if place.inode.is_old_version() && past::hides_version(self.rows, &found.path, place.ino)? {
+            return Ok(());
+        }
         let Some(mut sides) = Sides::of_kept(self.rows, place)? else {
             return Ok(());
         };
@@ -389,6 +392,9 @@ impl Search<'_> {
                     continue;
                 };
                 let (mut next, revision) = (Some(top.ino), removal.revision());
+                if !trashed_trees::shows(rows, &removal, path)? {
+                    continue;
+                }
                 for depth in depth..=self.names.len() {
                     let Some(ino) = next.filter(|_| !self.is_full()) else {
                         break;

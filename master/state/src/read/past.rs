@@ -582,16 +582,17 @@ fn directories_above_version(rows: &dyn Rows, version: &Inode) -> Result<Option<
     };
     let present = format!("{versioned}/{key}");
     let (mut directories, depth) = (Vec::new(), versioned.matches('/').count());
-    for (path, skipped) in [(&present, 0), (&stored, depth + 2)] {
+    // The archive adds one level to a path.
+    for (path, skipped, added) in [(&present, 0, 0), (&stored, depth + 2, 1)] {
         let mut names = Vec::from_iter(path.split('/').skip(1));
         names.pop();
-        directories.extend(Trace::new(rows, names)?.inodes.into_iter().skip(skipped));
-    }
-    let mut found = Vec::new();
-    for (ino, guard) in closed(rows, directories, None)? {
-        if inodes::reach(rows, ino)? == Reach::Inside {
-            found.push((ino, guard));
+        for (level, ino) in Trace::new(rows, names)?.inodes.into_iter().enumerate().skip(skipped) {
+            let above = Vec::from_iter(present.split('/').skip(1).take(level - added));
+            if paths::reach(rows, &format!("/{}", above.join("/"))) == Reach::Inside {
+                directories.push(ino);
+            }
         }
     }
+    let found = closed(rows, directories, None)?;
     Ok((paths::reach(rows, &present) == Reach::Inside).then_some(found))
 }

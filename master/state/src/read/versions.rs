@@ -137,8 +137,14 @@ pub fn list(rows: &dyn Rows, path: &FsPath, query: &KeyQuery, budget: Budget) ->
         .min();
     let resumed = resume(rows, path, query)?;
     let mut merged = BTreeMap::new();
-    let old_keys = old.keys.into_iter().map(without_number);
-    for listed in old_keys.chain(current.keys).chain(resumed.current) {
+    let mut old_keys = Vec::new();
+    for listed in old.keys {
+        match &listed.metadata {
+            Some(found) if past::hides_version(rows, path, found.entry.ino)? => {}
+            _ => old_keys.push(without_number(listed)),
+        }
+    }
+    for listed in old_keys.into_iter().chain(current.keys).chain(resumed.current) {
         let Some(ListedKey { key, metadata }) = as_version(rows, path, listed)? else {
             continue;
         };

@@ -3,7 +3,7 @@
 
 use gabion_protocol::access::history_path;
 use gabion_protocol::limits::VERSIONED_MOVE_ENTRIES_MAX;
-use gabion_protocol::messages::master::{AttributeChange, KeptIn, KeyChange};
+use gabion_protocol::messages::master::{AttributeChange, HistoryPart, KeptIn, KeyChange};
 
 use super::*;
 
@@ -453,4 +453,89 @@ fn an_inode_tells_the_removals_of_one_millisecond_apart() {
         [files[0], files[1], directory, world.ino("/v")].map(through),
         [Some(files[0]), Some(files[1]), Some(files[1]), None]
     );
+}
+
+#[test]
+fn a_history_lacks_a_directory_that_had_the_path_after_the_grant() {
+    let mut world = World::new();
+    world.reach(6);
+    world.change("/v", VersionChange::Enable).unwrap();
+    world.run(mkdir("/p")).unwrap();
+    // Each team leaves a snapshot and a version in `/v`, and a tree in the trash from `/p`.
+    let work = |world: &mut World, team: &str| {
+        for top in ["/v/d", "/p/d"] {
+            world.home(top, 0o755, team);
+            (0..2).for_each(|_| drop(world.put(&format!("{top}/{team}"), b"x").unwrap()));
+        }
+        let (path, name) = (path("/v"), team.to_owned());
+        world.run(ClientCommand::CreateSnapshot { path, name }).unwrap();
+    };
+    let leave = |world: &mut World| {
+        world.run(remove("/v/d", true)).unwrap();
+        world.act("/p", EditAction::Trash { recursive: true }).unwrap();
+    };
+    let swap = |world: &mut World, moves: [(&str, &str); 2]| {
+        for (from, to) in moves {
+            world.run(rename(from, to, false)).unwrap();
+        }
+    };
+    work(&mut world, "earlier");
+    leave(&mut world);
+    work(&mut world, "own");
+    for at in ["/v/d", "/p/d"] {
+        for change in [grant("guest", at, Right::Write), grant_history(at)] {
+            world.machine.change_keys(change);
+        }
+    }
+    swap(&mut world, [("/v/d", "/v/away"), ("/p", "/away")]);
+    work(&mut world, "stranger");
+    leave(&mut world);
+    swap(&mut world, [("/v/away", "/v/d"), ("/away", "/p")]);
+    work(&mut world, "later");
+
+    let query = KeyQuery {
+        limit: 100,
+        ..KeyQuery::default()
+    };
+    let listed = world.machine.read_as("guest", |rows| {
+        read::versions::list(rows, &path("/v/d"), &query, UNLIMITED)
+            .unwrap()
+            .versions
+    });
+    let has_history = |at: String| {
+        let mut next = Some(HistoryPart::Snapshots(None));
+        while let Some(part) = next {
+            let page = world.machine.read_as("guest", |rows| {
+                read::earlier_states::page(rows, &path(&at), None, &part)
+            });
+            let (_, page) = page.unwrap();
+            if !page.states.is_empty() {
+                return true;
+            }
+            next = page.next;
+        }
+        false
+    };
+    for team in ["earlier", "own", "stranger", "later"] {
+        let (file, expected) = (format!("/v/d/{team}"), team != "stranger");
+        let (_, oldest) = world.ids().into_iter().rfind(|(at, _)| *at == file).unwrap();
+        let found = [
+            world.guest_reads(&path(&format!("/v/.snapshot/{team}/d/{team}"))),
+            world.guest_reads(&path(&format!("/v/d/.snapshot/{team}/{team}"))),
+            world.guest_reads(&world.stored_at(&file, oldest)),
+            listed.iter().any(|version| version.key == team),
+            has_history(file),
+            has_history(format!("/p/d/{team}")),
+        ];
+        assert_eq!(found, [expected; 6], "{team}");
+    }
+    assert!(!world.guest_reads(&path("/v/.versions/d")));
+    for (team, result) in [("stranger", Err(ErrorCode::NotFound)), ("earlier", Ok(()))] {
+        world.use_key("guest");
+        assert_eq!(
+            world.restore_within(&format!("/p/d/{team}"), "/p/d/back").map(drop),
+            result
+        );
+    }
+    world.machine.check();
 }
