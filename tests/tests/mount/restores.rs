@@ -97,6 +97,9 @@ fn a_tree_comes_back_as_it_was() {
         fails 'to none' gabion trash restore /k; gabion trash restore --keep-owner /k
         [ $(cat k) = old ]; [ $(stat -c %u k) != 54321 ]
         chmod 600 k; echo new > l; chown 54321 l; mv l k; fails 'from none' gabion trash restore /k"#,
+        // A replacement without an owner takes nothing from root.
+        r#"echo old > of-root; echo new | gabion upload - /unowned; gabion mv -f /unowned /of-root
+        gabion trash restore /of-root; [ $(cat of-root) = old ]"#,
         // A removal in a versioned directory
         r#"gabion mkdir /w; gabion versions enable /w; fill /w/h; rm w/h/docs/b; mv w/h/top w/h/renamed
         was=$(state /w/h); rm -r w/h

@@ -94,6 +94,10 @@ impl<'a> Narrowing<'a> {
                 kind,
             );
         }
+        // An entry without an owner belongs to root in root's mount. Elsewhere, giving it back to root only takes access away.
+        if both.owner.is_empty() && matches!(then.owner.as_str(), "root" | "0") {
+            both.owner.clone_from(&then.owner);
+        }
         // The new owner of a file that had none gains nothing if everybody could read it.
         let is_given = then.owner.is_empty() && (kind == NewEntry::Directory || then.mode() & READ != 0);
         let has_other_owner = both.owner != then.owner && !is_given;
