@@ -272,7 +272,9 @@ fn the_trash_undoes_the_same_removals_in_a_versioned_tree() {
     needs!();
     let cluster = Cluster::plan().masters(1).start();
     let mount = Mount::start(&cluster, &[]);
-    mount.run("gabion mkdir /plain /versioned; gabion versions enable /versioned");
+    mount.run(&format!(
+        "{FUNCTIONS}gabion mkdir /plain /versioned; gabion versions enable /versioned; fill /model"
+    ));
     let scripts = [
         // The first removal of each path, and nothing from a later directory
         r#"rm -r $d; mkdir $d; echo later > $d/top; echo later > $d/extra; chown -R 54321:54322 $d; rm -r $d
@@ -321,6 +323,16 @@ fn the_trash_undoes_the_same_removals_in_a_versioned_tree() {
         r#"echo bad > $d/top; mv $d/top $d/moved; gabion trash restore $top/top; [ $(gabion cat $top/top) = top ]"#,
         r#"mv $d/top $d/moved; echo bad > $d/moved; gabion trash restore -r --force $top --at $at
         [ $(gabion cat $top/moved) = top ]; [ ! -e $d/top ]"#,
+        // A new hard link, an append and a write in place are no losses, and hide none.
+        r#"echo bad > $d/top; ln $d/top $d/link; gabion trash restore $top/top; [ $(gabion cat $top/top) = top ]"#,
+        r#"ln $d/top $d/link; echo more >> $d/top; printf T 1<> $d/top; fails trash gabion trash restore $top/top
+        rm $d/link; gabion trash restore -r --force $top --at $at; [ $d/top -ef $d/link ]"#,
+        r#"echo bad > $d/docs/b; ln $d/top $d/link; echo more >> $d/docs/a; gabion trash restore -r --force $top
+        [ "$(gabion cat $top/docs/{a,b} | xargs)" = 'docs/a more docs/b' ]"#,
+        r#"ln $d/top $d/link; ln -s docs $d/new; mv -T $d/new $d/top; gabion trash restore $top/top
+        [ $(gabion cat $top/top) = top ]"#,
+        // A file comes back as it was at the time, and not as it was removed.
+        r#"echo bad > $d/top; rm $d/top; gabion trash restore -r $top --at $at; [ $(gabion cat $top/top) = top ]"#,
         // A symlink has replaced a file.
         r#"ln -s top $d/link; mv $d/link $d/docs/b; gabion trash restore -r --force $top; [ "$(state $top)" = "$was" ]"#,
         // Each run undoes one more operation, and a symlink at the former path hides nothing.
@@ -336,7 +348,13 @@ fn the_trash_undoes_the_same_removals_in_a_versioned_tree() {
     ];
     for root in ["plain", "versioned"] {
         for (count, script) in scripts.iter().enumerate() {
-            let start = format!("top=/{root}/{count}; d=$M$top; fill $top; was=$(state $top); at=$(now)");
+            // One copy is cheaper than the commands that fill a tree, and only some scripts need its description.
+            let was = if script.contains("$was") {
+                "was=$(state $top)"
+            } else {
+                "true"
+            };
+            let start = format!("top=/{root}/{count}; d=$M$top; cp -a model $d; {was}; at=$(now)");
             mount.run(&format!("{FUNCTIONS}{start}\n{script}"));
         }
     }
@@ -395,7 +413,7 @@ fn what_a_program_rewrites_in_place_belongs_to_its_operation() {
     mount.run(
         r#": > versioned/tree/empty; bash -c 'echo x > versioned/tree/top; echo x >> versioned/tree/empty'
         gabion trash restore -r --force /versioned/tree
-        [ "$(gabion cat /versioned/tree/top)" = original ]; [ -z "$(gabion cat /versioned/tree/empty)" ]"#,
+        [ "$(gabion cat /versioned/tree/top)" = original ]; [ "$(gabion cat /versioned/tree/empty)" = x ]"#,
     );
 }
 

@@ -299,7 +299,7 @@ fn an_object_that_was_deleted_twice_comes_back() {
     let (cluster, s3) = start_alone(&[]);
     set_versioning(&s3, "Enabled").ok();
     put(&s3, "/data/d/k", "bytes");
-    for restore in ["trash restore /s3/data/d/k", "trash restore -r /s3/data"] {
+    for restore in ["trash restore -p /s3/data/d/k", "trash restore -r /s3/data"] {
         for _ in 0..2 {
             s3.request("DELETE", "/data/d/k").ok();
         }

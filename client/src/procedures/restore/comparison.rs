@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use gabion_protocol::access::hidden::{MARKER_DIRECTORY_TIME, MARKER_OPERATION, VERSION_DIRECTORY, VERSION_ORIGINAL};
+use gabion_protocol::access::hidden::{VERSION_LOSS, VERSION_ORIGINAL};
 use gabion_protocol::access::s3::{BUCKET_PREFIX, CREATED, OBJECT_ACL};
 use gabion_protocol::messages::master::{Computed, MetadataRead, Response, SpecialFile};
 use gabion_protocol::permissions::{ACCESS_ACL, Guard, OWNER_BITS, PastAccess, Permissions};
@@ -11,6 +11,7 @@ use gabion_protocol::text::printable;
 
 use super::Options;
 use super::archives::Archive;
+use super::lost_versions::Lost;
 use super::rewritten::Rewritten;
 use crate::base::error::{Context as _, unpack};
 use crate::procedures::snapshot::holds_same;
@@ -203,8 +204,8 @@ pub(super) struct Comparison<'a> {
     pub(super) rewritten: Vec<Rewritten>,
     /// The attributes that let a second run continue this one.
     pub(super) marks: BTreeMap<FsPath, Vec<AttributeChange>>,
-    /// The removed versions that do not come back, because their paths are taken.
-    pub(super) conflicts: Vec<(String, Error)>,
+    /// The old versions that stand for entries of the trash, by their inodes.
+    pub(super) lost: BTreeMap<Ino, Lost>,
 }
 
 /// Returns the filter for all that a restore brings back.
@@ -212,12 +213,7 @@ pub(super) fn filter() -> AttributeFilter {
     use Computed::{Ordinary, PastAccess, Posix, Revision, Settings, Symlinks, Versions};
     AttributeFilter::computed(
         &[Ordinary, PastAccess, Posix, Revision, Settings, Symlinks, Versions],
-        [
-            MARKER_DIRECTORY_TIME,
-            MARKER_OPERATION,
-            VERSION_DIRECTORY,
-            VERSION_ORIGINAL,
-        ],
+        [VERSION_LOSS, VERSION_ORIGINAL],
     )
 }
 
@@ -299,7 +295,7 @@ impl<'a> Comparison<'a> {
             archives: BTreeMap::new(),
             rewritten: Vec::new(),
             marks: BTreeMap::new(),
-            conflicts: Vec::new(),
+            lost: BTreeMap::new(),
         })
     }
 

@@ -15,7 +15,7 @@ pub(super) fn is_marker(version: &Metadata) -> bool {
     version.version_info().is_some_and(|info| info.is_marker)
 }
 
-pub(super) fn is_null(version: &Metadata) -> bool {
+fn is_null(version: &Metadata) -> bool {
     version.version_info().is_some_and(|info| info.id() == VersionId::Null)
 }
 
@@ -23,7 +23,7 @@ pub(super) fn is_null(version: &Metadata) -> bool {
 ///
 /// While versioning is suspended, a file becomes a new null version when it is restored. Only its modification time then shows that
 /// it is older. It counts if that lies before `at_ms`, and after the time of the numbered version.
-pub(super) fn pick(versions: &[Metadata], at_ms: i64, is_suspended: bool) -> (Option<&Metadata>, bool) {
+fn pick(versions: &[Metadata], at_ms: i64, is_suspended: bool) -> (Option<&Metadata>, bool) {
     let later = versions
         .iter()
         .take_while(|version| existed_since_ms(version) > at_ms)
@@ -43,16 +43,20 @@ pub(super) fn pick(versions: &[Metadata], at_ms: i64, is_suspended: bool) -> (Op
     )
 }
 
-/// Describes the `version` of `path` in the versioned directory `root`. All `versions` of that path begin with the newest.
-pub(super) fn stored(root: &FsPath, path: &FsPath, version: &Metadata, versions: &[Metadata]) -> Result<Old, Error> {
+/// Returns where the `version` of `path` in the versioned directory `root` can be read.
+pub(super) fn stored_at(root: &FsPath, path: &FsPath, version: &Metadata) -> Result<FsPath, Error> {
     let key = Vec::from_iter(path.names().skip(root.names().count())).join("/");
-    let at = match version.version_info().filter(|info| info.is_old) {
+    Ok(match version.version_info().filter(|info| info.is_old) {
         Some(info) => remote_below(&root.join(VERSIONS_DIRECTORY)?, &archived_path(&key, info.number))?,
         None => path.clone(),
-    };
+    })
+}
+
+/// Describes the `version` of `path` in the versioned directory `root`. All `versions` of that path begin with the newest.
+pub(super) fn stored(root: &FsPath, path: &FsPath, version: &Metadata, versions: &[Metadata]) -> Result<Old, Error> {
     let is_comparable = |last: &&Metadata| !is_marker(last) && last.entry.is_file() == version.entry.is_file();
     let last = versions.iter().find(is_comparable).cloned().map(Box::new);
-    let mut old = Old::new(version.clone(), Origin::Stored(at));
+    let mut old = Old::new(version.clone(), Origin::Stored(stored_at(root, path, version)?));
     old.found
         .attributes
         .extended

@@ -52,7 +52,7 @@ pub(super) fn decide(of: &Comparison<'_>) -> Result<Restore, Error> {
         keeps_inode: of.keeps_inode,
         steps: Vec::new(),
         inodes: BTreeMap::from([(FsPath::root(), Ino::ROOT)]),
-        conflicts: of.conflicts.clone(),
+        conflicts: Vec::new(),
         extra: ChangeOptions::default(),
         marks: of.marks.clone(),
         marked_first: Vec::from_iter(marked_first.cloned()),
@@ -291,9 +291,14 @@ impl<'a> Planner<'a> {
             ),
             Replaces::Nothing | Replaces::NothingButContinues => {
                 let help = "use --force to replace it, or --to PATH to restore it elsewhere";
+                let kept = if old.is_version() {
+                    "an old version"
+                } else {
+                    "in the trash"
+                };
                 (
                     ErrorCode::Exists,
-                    format!("{path} already exists, so its earlier state is still in the trash"),
+                    format!("{path} already exists, so its earlier state is still {kept}"),
                     help,
                 )
             }

@@ -9,8 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::comparison::{Comparison, above, all, known};
-use super::from_trash::{Removal, revision};
-use super::removed_versions::Lost;
+use super::removals::{Removal, revision};
 use super::{Removals, Restore};
 use crate::{AttributeChange, AttributeFilter, ChangeOptions, Error, FsPath, Ino, TrashEntry};
 
@@ -29,9 +28,9 @@ pub(super) struct Undoing {
     /// The time of the first removal.
     pub(super) first_ms: i64,
     /// The revision of the last removal.
-    pub(super) last: u64,
+    last: u64,
     /// The operation of the last removal.
-    pub(super) operation: Option<u64>,
+    operation: Option<u64>,
 }
 
 fn request_of(which: Removals) -> String {
@@ -43,7 +42,7 @@ fn request_of(which: Removals) -> String {
     }
 }
 
-pub(super) fn operation_of(entry: &TrashEntry) -> Option<u64> {
+fn operation_of(entry: &TrashEntry) -> Option<u64> {
     entry.origin.as_ref().map(|origin| origin.operation)
 }
 
@@ -55,18 +54,15 @@ pub(super) fn rival_paths(path: &FsPath, which: Removals) -> Vec<FsPath> {
 }
 
 impl Undoing {
-    /// Describes the choice of `removals` and `versions`, which are sorted from the newest on.
-    pub(super) fn new(which: Removals, removals: &[Removal], versions: &[Lost], started_ms: i64) -> Option<Self> {
-        let removals = removals
-            .iter()
-            .map(|(entry, _)| ((entry.removed_ms, revision(entry)), operation_of(entry)));
-        let all = removals.chain(versions.iter().map(|lost| (lost.when, lost.operation)));
+    /// Describes the choice of `removals`, which are sorted from the newest on.
+    pub(super) fn new(which: Removals, removals: &[Removal], started_ms: i64) -> Option<Self> {
+        let (last, _) = removals.first()?;
         Some(Self {
             request: request_of(which),
             started_ms,
-            first_ms: all.clone().map(|(when, _)| when.0).min()?,
-            last: all.clone().map(|(when, _)| when.1).max()?,
-            operation: all.clone().next()?.1,
+            first_ms: removals.iter().map(|(entry, _)| entry.removed_ms).min()?,
+            last: revision(last),
+            operation: operation_of(last),
         })
     }
 

@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use gabion_protocol::messages::master::{HistoryPage, HistoryPart, PathThen, TrashOrigin};
 
 use super::comparison::{Comparison, Old, Origin, above, all, is_alike, known, rebase, special};
-use super::from_trash::order;
 use super::narrowing::and_more;
+use super::removals::order;
 use crate::{Entry, Error, FsPath, Ino, Metadata, Right, TrashRef, Walk};
 
 /// The attribute of an entry that a restore has made again **[format]**. Its value is a JSON list of the time that was restored, and the

@@ -75,7 +75,7 @@ pub(crate) fn leave(tx: &Tx<'_>, inode: &mut Inode, (directory, name): (Ino, &st
             original: None,
             closed: None,
             archived: None,
-            operation: None,
+            loss: None,
             linked: Vec::new(),
         });
     }
@@ -130,7 +130,7 @@ fn directory_of(rows: &dyn Rows, inode: &Inode, path: &FsPath) -> Result<Option<
     }
 }
 
-fn last_place_mut(inode: &mut Inode) -> Option<&mut LastPlace> {
+pub(crate) fn last_place_mut(inode: &mut Inode) -> Option<&mut LastPlace> {
     inode.trail.as_mut()?.last_place.as_mut()
 }
 
@@ -140,7 +140,6 @@ pub(crate) fn keep(tx: &Tx<'_>, inode: &mut Inode) -> Result<(), RowsError> {
     if let Some(place) = last_place_mut(inode).filter(|place| place.closed.is_none()) {
         place.closed = closed_from(tx.rows(), place.directory, None)?;
         place.archived = is_version.then(|| (tx.client_clocks().wall_ms, author(tx)));
-        place.operation = is_version.then(|| tx.command.operation());
     }
     Ok(())
 }

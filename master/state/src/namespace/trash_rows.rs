@@ -43,21 +43,10 @@ pub(crate) fn insert(
     (original, since): (Option<FileVersion>, Option<StateTime>),
     wall_ms: i64,
 ) -> Result<(), RowsError> {
-    let (sender, actor) = (tx.command.sender(), tx.command.actor());
-    let directory_modified = time_before(tx, directory)?;
-    let origin = tx.is_upgraded().then(|| TrashOrigin {
-        directory,
-        cause,
-        revision: tx.moment().0,
-        key: sender.map(|sender| sender.key.clone()),
-        user: sender.and_then(|sender| sender.user.clone()),
-        uid: actor.map(|actor| actor.uid),
-        operation: tx.command.operation(),
-        original,
-        lived_ms: since.map(|since| tx.now().0.saturating_sub(since.0)),
-        directory_modified,
-        is_mirrored: tx.command.is_mirror_round(),
-    });
+    let origin = tx
+        .is_upgraded()
+        .then(|| origin(tx, (directory, cause), (original, since)))
+        .transpose()?;
     let kept = TrashRecord {
         path: path.clone(),
         removed: add_name(tx, path)?,
@@ -78,8 +67,30 @@ pub(crate) fn insert(
     count(tx, weight, u64::wrapping_add)
 }
 
+/// Describes how the command takes something from `directory`. That has existed `since` a time, and may be a copy of an `original`.
+pub(crate) fn origin(
+    tx: &Tx<'_>,
+    (directory, cause): (Ino, TrashCause),
+    (original, since): (Option<FileVersion>, Option<StateTime>),
+) -> Result<TrashOrigin, RowsError> {
+    let sender = tx.command.sender();
+    Ok(TrashOrigin {
+        directory,
+        cause,
+        revision: tx.moment().0,
+        key: sender.map(|sender| sender.key.clone()),
+        user: sender.and_then(|sender| sender.user.clone()),
+        uid: tx.command.actor().map(|actor| actor.uid),
+        operation: tx.command.operation(),
+        original,
+        lived_ms: since.map(|since| tx.now().0.saturating_sub(since.0)),
+        directory_modified: time_before(tx, directory)?,
+        is_mirrored: tx.command.is_mirror_round(),
+    })
+}
+
 /// Returns the modification time that `directory` had before the command.
-pub(crate) fn time_before(tx: &Tx<'_>, directory: Ino) -> Result<Option<FileTime>, RowsError> {
+fn time_before(tx: &Tx<'_>, directory: Ino) -> Result<Option<FileTime>, RowsError> {
     match key::get(tx.base(), &key::TotalKey(directory))?.and_then(|total| total.modified()) {
         None => Ok(key::get(tx.base(), &key::InodeKey(directory))?.map(|inode| inode.modified())),
         changed => Ok(changed),

@@ -1,6 +1,6 @@
 //! Entries together with their versions, times and attributes.
 
-use gabion_protocol::access::hidden::{HIDDEN_PREFIX, MARKER_OPERATION, VERSION_DIRECTORY, VERSION_ORIGINAL};
+use gabion_protocol::access::hidden::{HIDDEN_PREFIX, VERSION_LOSS, VERSION_ORIGINAL};
 use gabion_protocol::access::s3::{OBJECT_ACL, OBJECT_RECORD};
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{LIST_PAGE_MAX, LISTED_ATTRIBUTES_BYTES_MAX, SNAPSHOT_DIRECTORY};
@@ -79,13 +79,11 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
     let stored = history::get(rows, &AttributesKey(ino), at)?.unwrap_or_default();
     let mut stored = inodes::without_secrets(rows, ino, stored)?;
     if let Some(last) = inode.last_place()
-        && let Some(operation) = last.operation
+        && let Some((archived_ms, _)) = &last.archived
         && inode.stored_version().is_some_and(|version| !version.is_marker)
     {
-        let (name, value) = (MARKER_OPERATION.to_owned(), operation.to_be_bytes().to_vec());
-        stored.extended.entry(name).or_insert(value);
-        let directory = last.directory.0.to_be_bytes().to_vec();
-        stored.extended.insert(VERSION_DIRECTORY.to_owned(), directory);
+        let loss = last.loss.as_deref().map(|origin| (*archived_ms, origin));
+        stored.extended.insert(VERSION_LOSS.to_owned(), encode(&loss));
     }
     if let Some((file, names)) = inode.trail.as_ref().and_then(|trail| trail.copied) {
         let value = [&file.0.to_be_bytes()[..], &names.to_be_bytes()].concat();

@@ -3,7 +3,7 @@
 use gabion_protocol::access::hidden::VERSIONS_LOST_UNTIL;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{ATTRIBUTES_BYTES_MAX, COPY_EXTENTS_MAX, VERSION_EXTENTS_MAX};
-use gabion_protocol::messages::master::{AuditAction, TrashCause, VERSIONS_DIRECTORY};
+use gabion_protocol::messages::master::{AuditAction, FileVersion, TrashCause, VERSIONS_DIRECTORY, is_temporary};
 use gabion_protocol::path::FsPath;
 
 use super::is_ordinary;
@@ -55,6 +55,25 @@ pub(super) fn store(
     place(tx, &slot.archive_path(version.number)?, ino, inode)
 }
 
+/// Records in `inode`, which is about to become an old version of `slot`, what the trash records for an entry with this `cause`.
+pub(super) fn record_loss(
+    tx: &Tx<'_>,
+    slot: &Slot,
+    inode: &mut Inode,
+    cause: Option<TrashCause>,
+    original: Option<FileVersion>,
+) -> Result<(), ApplyError> {
+    if let Some(cause) = cause.filter(|_| !is_temporary(&slot.path))
+        && let Some(place) = trail::last_place_mut(inode)
+    {
+        let mut origin = trash_rows::origin(tx, (place.directory, cause), (original, None))?;
+        // The place names the author already.
+        origin.key = None;
+        place.loss = Some(Box::new(origin));
+    }
+    Ok(())
+}
+
 /// Returns whether one command can make `count` copies of `inode`.
 pub(super) fn can_copy(tx: &Tx<'_>, inode: &Inode, count: usize) -> bool {
     let limit = if is_ordinary(tx) {
@@ -67,12 +86,12 @@ pub(super) fn can_copy(tx: &Tx<'_>, inode: &Inode, count: usize) -> bool {
 }
 
 /// Stores a copy of the file `ino` as an old `version` of each of `slots`. The copies share the file's chunks. The version had
-/// this many `names`.
+/// this many `names`, and may have been lost for a `cause`.
 pub(super) fn insert_copies(
     tx: &mut Tx<'_>,
     slots: &[&Slot],
     (ino, inode): (Ino, &Inode),
-    version: Version,
+    (version, cause): (Version, Option<TrashCause>),
     names: usize,
 ) -> Result<(), ApplyError> {
     if !can_copy(tx, inode, slots.len()) {
@@ -85,6 +104,8 @@ pub(super) fn insert_copies(
         if tx.is_upgraded() {
             copy.trail.get_or_insert_default().copied = Some((ino, names.try_into().unwrap_or(u16::MAX)));
         }
+        let generation = inode.generation;
+        record_loss(tx, slot, &mut copy, cause, Some(FileVersion { ino, generation }))?;
         insert(tx, slot, number, copy, version)?;
     }
     Ok(())

@@ -5,19 +5,17 @@
 
 use std::slice;
 
-use gabion_protocol::access::hidden::{MARKER_DIRECTORY_TIME, MARKER_OPERATION};
 use gabion_protocol::ids::Ino;
-use gabion_protocol::messages::encode;
-use gabion_protocol::messages::master::DRAFT_MS;
+use gabion_protocol::messages::master::{DRAFT_MS, TrashCause};
 use gabion_protocol::path::FsPath;
 
 use super::succession::{cover, next, next_file, record_removal};
 use super::{archive, drafts, folders, is_ordinary, object_metadata, trees};
 use crate::features::mirror_guard;
 use crate::history::slot::{FIRST_HIDDEN, Slot};
-use crate::history::{lookup, version_index};
+use crate::history::version_index;
 use crate::namespace::totals::Weight;
-use crate::namespace::{trash_rows, unlinked};
+use crate::namespace::unlinked;
 use crate::store::hooks::{Departure, WHOLE_FILE};
 use crate::store::key::{self, Inode, InodeKey, Parent, Version};
 use crate::store::reply::{Refusal, VersionRefusal};
@@ -97,7 +95,7 @@ fn enter(tx: &mut Tx<'_>, mut slots: Vec<Slot>, ino: Ino, inode: &mut Inode) -> 
         } else if let Some(version) = other.version_to_keep(tx.rows(), inode)?
             && other.keeps(&version)
         {
-            archive::insert_copies(tx, &[other], (ino, inode), version, inode.names().count())?;
+            archive::insert_copies(tx, &[other], (ino, inode), (version, None), inode.names().count())?;
         }
     }
     if let Some(&(_, version)) = held.first() {
@@ -106,7 +104,7 @@ fn enter(tx: &mut Tx<'_>, mut slots: Vec<Slot>, ino: Ino, inode: &mut Inode) -> 
         let matters = is_seen || version.retention.is_some() || version.has_legal_hold;
         if matters && (drafts::survives_renaming(tx, inode) || !drafts::may_continue(tx, &slots, &version)?) {
             let keeping = Vec::from_iter(held.iter().map(|(slot, _)| *slot).filter(|slot| slot.keeps(&version)));
-            archive::insert_copies(tx, &keeping, (ino, inode), version, inode.names().count())?;
+            archive::insert_copies(tx, &keeping, (ino, inode), (version, None), inode.names().count())?;
         }
         (draft_until, after) = (version.draft_until, version.number);
     }
@@ -183,6 +181,11 @@ fn leave(
     let stays_open = archive::can_copy(tx, inode, 1) && unlinked::is_kept_open(tx.rows(), ino, tx.now())?;
     let lives_on = matches!(why, Departure::Moved(_)) || inode.has_name() || stays_open;
     let (mut is_archived, may_pass) = (false, !drafts::survives_renaming(tx, inode));
+    let cause = match why {
+        Departure::Moved(_) => None,
+        Departure::Replaced => Some(TrashCause::Replaced),
+        Departure::Removed => Some(TrashCause::Removed),
+    };
     for (slot, version) in slots.iter().zip(versions) {
         let is_passing = match why {
             // A rename is the remedy for a name that cannot be versioned.
@@ -198,38 +201,20 @@ fn leave(
             continue;
         }
         match (slot.keeps(&version), lives_on) {
-            (true, true) => archive::insert_copies(tx, &[slot], (ino, inode), version, names)?,
+            (true, true) => archive::insert_copies(tx, &[slot], (ino, inode), (version, cause), names)?,
             (true, false) => {
-                archive::insert(tx, slot, ino, inode.clone(), version)?;
+                let mut kept = inode.clone();
+                archive::record_loss(tx, slot, &mut kept, cause, None)?;
+                archive::insert(tx, slot, ino, kept, version)?;
                 is_archived = true;
             }
             (false, _) => {}
         }
         if why != Departure::Replaced {
-            let (marker, _) = record_removal(tx, slot, inode.is_symlink_or_special())?;
-            if why == Departure::Removed && tx.is_upgraded() {
-                let attributes = describe_removal(tx, &slot.path)?;
-                tx.put_attributes(marker, attributes);
-            }
+            record_removal(tx, slot, inode.is_symlink_or_special())?;
         }
     }
     Ok(is_archived)
-}
-
-/// Returns the attributes of the delete marker for `path`, which tell a restore what an entry of the trash would.
-fn describe_removal(tx: &Tx<'_>, path: &FsPath) -> Result<key::Attributes, RowsError> {
-    let mut attributes = key::Attributes::default();
-    let operation = tx.command.operation().to_be_bytes().to_vec();
-    attributes.extended.insert(MARKER_OPERATION.to_owned(), operation);
-    if let Some((above, _)) = path.parent_and_name()
-        && let Some(directory) = lookup::descend(tx.base(), Ino::ROOT, above.names(), None)?
-        && let Some(time) = trash_rows::time_before(tx, directory)?
-    {
-        attributes
-            .extended
-            .insert(MARKER_DIRECTORY_TIME.to_owned(), encode(&time));
-    }
-    Ok(attributes)
 }
 
 /// Returns whether versions take the place of the trash when `ino` is removed from `path`. They do only if they keep all of it.
@@ -280,14 +265,15 @@ pub(super) fn begin_draft(tx: &mut Tx<'_>, file: Ino, replaced: &[(u64, u64)]) -
         return Err(VersionRefusal::HardLink.into());
     }
     let has_content = inode.file().is_some_and(|content| content.length > 0);
-    let ends_draft = replaced.contains(&WHOLE_FILE) && has_content && archive::can_copy(tx, &inode, slots.len());
+    let cause = (has_content && replaced.contains(&WHOLE_FILE)).then_some(TrashCause::Truncated);
+    let ends_draft = cause.is_some() && archive::can_copy(tx, &inode, slots.len());
     let mut keeping = Vec::new();
     for slot in slots.iter().filter(|slot| slot.keeps(&version)) {
         if ends_draft || !drafts::may_overwrite(tx, (slot, &slots), (file, &version), replaced)? {
             keeping.push(slot);
         }
     }
-    archive::insert_copies(tx, &keeping, (file, &inode), version, inode.names().count())?;
+    archive::insert_copies(tx, &keeping, (file, &inode), (version, cause), inode.names().count())?;
     let draft_until = Some(tx.now().plus(DRAFT_MS));
     inode.set_version(Version {
         draft_until,

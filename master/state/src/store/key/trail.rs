@@ -1,7 +1,7 @@
 //! Where an inode has been. This decides who may read its past, and lets a history follow it across renames.
 
 use gabion_protocol::ids::Ino;
-use gabion_protocol::messages::master::Author;
+use gabion_protocol::messages::master::{Author, TrashOrigin};
 use gabion_protocol::path::FsPath;
 use gabion_protocol::permissions::Guard;
 use serde::{Deserialize, Serialize};
@@ -63,8 +63,8 @@ pub struct LastPlace {
     pub closed: Option<Vec<(Ino, Guard)>>,
     /// For an old version, when it became one and who caused that. The trash has its own record.
     pub archived: Option<(i64, Option<Author>)>,
-    /// For an old version, the operation that has made it one.
-    pub operation: Option<u64>,
+    /// For an old version, how it was removed, replaced or truncated to nothing. `None` if it has become old in another way.
+    pub loss: Option<Box<TrashOrigin>>,
     /// For a copy, the closed directories that were above the hard links of its original.
     pub linked: Vec<(Ino, Guard)>,
 }

@@ -22,13 +22,13 @@ fn the_trail_of_an_inode_keeps_its_bytes() {
     let author = Author { key: Identity { role: Role::Operator, id: "r".into() }, user: Some("a".into()) };
     let last = LastPlace {
         directory: Ino(3), name: "f".into(), original: Some(Ino(9)), closed: Some(vec![(Ino(3), guard.clone())]),
-        archived: Some((300, Some(author.clone()))), operation: Some(7), linked: Vec::new(),
+        archived: Some((300, Some(author.clone()))), loss: None, linked: Vec::new(),
     };
     let former_names = vec![FormerPlace { path: path("/a"), until: 7, until_ms: 4, directory: Ino(5) }];
     let absences = vec![Absence { removed_ms: 1, returned_ms: 3, is_merged: true }];
     let (departed, copied) = (vec![(Ino(8), 5)], Some((Ino(9), 2)));
     let inode = Inode { trail: Some(Box::new(Trail { former_links: former_names.clone(), former_names, last_place: Some(last), created_ms: Some(2), absences, departed, copied })), ..inode(Body::Directory) };
-    assert!(hex(&inode.encode()).contains("0101022f61070805010301660109010103c0030175016701010901d8040103017201016101070001040102060101080a01090201022f61070805"));
+    assert!(hex(&inode.encode()).contains("0101022f61070805010301660109010103c0030175016701010901d80401030172010161000001040102060101080a01090201022f61070805"));
     assert_eq!(Inode::decode(&inode.encode()), Ok(inode));
     let state = LastState { guard, place: Some((Ino(3), "f".into())) };
     assert_eq!(hex(&LastStateKey(Ino(2)).encode()), "780000000000000002");

@@ -419,3 +419,45 @@ fn an_expiry_needs_the_manage_right_and_spares_locked_versions() {
     world.expire();
     assert_eq!((world.ids().len(), world.history("/v/held").len()), (2, 2));
 }
+
+#[test]
+fn a_version_records_the_loss_that_the_trash_would() {
+    use gabion_protocol::access::hidden::VERSION_LOSS;
+    use gabion_protocol::messages::decode;
+    use gabion_protocol::messages::master::{TrashCause, TrashOrigin};
+
+    for (change, expected) in [
+        ("remove", Some(TrashCause::Removed)),
+        ("replace", Some(TrashCause::Replaced)),
+        ("rewrite", Some(TrashCause::Truncated)),
+        ("overwrite", None),
+        ("link", None),
+        ("rename", None),
+    ] {
+        let mut world = World::upgraded();
+        world.put("/v/a", b"first").unwrap();
+        let (file, (_, id)) = (world.ino("/v/a"), world.ids().remove(0));
+        let rename = EditAction::Rename {
+            from_base: Ino::ROOT,
+            from: path("/v/a"),
+            replace: false,
+        };
+        let outcome = match change {
+            "remove" => world.act("/v/a", EditAction::MoveToTrash),
+            "replace" => world.put("/v/a", b"second"),
+            "rewrite" => world.write("/v/a", b"x", Some(1)),
+            "overwrite" => world.write("/v/a", b"x", None),
+            "link" => world.act("/v/b", EditAction::HardLink { file }),
+            _ => world.act("/v/b", rename),
+        };
+        outcome.unwrap();
+        let filter = AttributeFilter::Named(vec![VERSION_LOSS.to_owned()]);
+        let (_, found) = read::versions::find(&world.machine.rows, &path("/v/a"), Some(id), &filter).unwrap();
+        let loss: Option<(i64, TrashOrigin)> = decode(found.attribute(VERSION_LOSS).unwrap()).unwrap();
+        assert_eq!(
+            loss.map(|(ms, origin)| (ms, origin.directory, origin.cause)),
+            expected.map(|cause| (world.wall_ms, world.ino("/v"), cause)),
+            "{change}"
+        );
+    }
+}

@@ -1,0 +1,72 @@
+//! Orders removals, and groups them into operations. This does no I/O.
+
+use std::cmp::Reverse;
+
+use gabion_protocol::messages::master::{TrashCause, TrashOrigin};
+
+use crate::{Ino, TrashEntry, TrashRef};
+
+/// The longest pause within one operation. A file server or a gateway is the same process for weeks.
+pub(super) const PAUSE_MS: i64 = 60_000;
+
+/// An entry of the trash, and how the masters find it. A lost version has this form too, with its own inode.
+pub(super) type Removal = (TrashEntry, TrashRef);
+
+pub(super) fn by_number(entry: TrashEntry) -> Removal {
+    let reference = TrashRef::Ino(entry.id.ino);
+    (entry, reference)
+}
+
+/// Returns the position of the log entry that has removed `entry`.
+pub(super) fn revision(entry: &TrashEntry) -> u64 {
+    entry.origin.as_ref().map_or(entry.id.removed, |origin| origin.revision)
+}
+
+/// Returns a key that sorts removals from the oldest on. One log entry can remove a directory and, before that, its entries.
+pub(super) fn order((entry, _): &Removal) -> impl Ord + use<> {
+    (revision(entry), Reverse(entry.path.names().count()), entry.id.removed)
+}
+
+pub(super) fn was_removed(entry: &TrashEntry) -> bool {
+    entry
+        .origin
+        .as_ref()
+        .is_none_or(|origin| origin.cause == TrashCause::Removed)
+}
+
+/// Returns whether `entry` is a former content of `file`, which has lived on.
+pub(super) fn is_content_of(entry: &TrashEntry, file: Option<Ino>) -> bool {
+    entry.origin.as_ref().is_some_and(|origin| {
+        matches!(origin.cause, TrashCause::Truncated | TrashCause::Overwritten)
+            && origin.original.is_some_and(|original| Some(original.ino) == file)
+    })
+}
+
+/// Returns whether `entry` only records how a directory was before a restore changed or renamed it.
+pub(super) fn is_directory_record(entry: &TrashEntry) -> bool {
+    entry.entry.is_directory() && entry.origin.as_ref().is_some_and(TrashOrigin::is_record)
+}
+
+/// Keeps the `removals` of one operation, which are sorted from the newest on. It ends with the one that `is_last`, or else with the
+/// newest. The entries of earlier releases name no operation, and count as one.
+pub(super) fn keep_operation(removals: &mut Vec<Removal>, is_last: impl Fn(&TrashEntry) -> bool) {
+    let last = removals
+        .iter()
+        .position(|(entry, _)| entry.origin.is_some() && is_last(entry));
+    removals.drain(..last.unwrap_or(0));
+    let operation = |entry: &TrashEntry| {
+        entry
+            .origin
+            .as_ref()
+            .map(|origin| (origin.operation, origin.user.clone(), origin.uid))
+    };
+    let Some((wanted, mut since_ms)) = removals.first().map(|(last, _)| (operation(last), last.removed_ms)) else {
+        return;
+    };
+    removals.retain(|(entry, _)| {
+        let belongs =
+            operation(entry) == wanted && (wanted.is_none() || since_ms.saturating_sub(entry.removed_ms) <= PAUSE_MS);
+        since_ms = if belongs { entry.removed_ms } else { since_ms };
+        belongs
+    });
+}
