@@ -272,9 +272,7 @@ fn the_trash_undoes_the_same_removals_in_a_versioned_tree() {
     needs!();
     let cluster = Cluster::plan().masters(1).start();
     let mount = Mount::start(&cluster, &[]);
-    mount.run(&format!(
-        "{FUNCTIONS}gabion mkdir /plain /versioned; gabion versions enable /versioned; fill /model"
-    ));
+    mount.run("gabion mkdir /plain /versioned; gabion versions enable /versioned");
     let scripts = [
         // The first removal of each path, and nothing from a later directory
         r#"rm -r $d; mkdir $d; echo later > $d/top; echo later > $d/extra; chown -R 54321:54322 $d; rm -r $d
@@ -348,13 +346,13 @@ fn the_trash_undoes_the_same_removals_in_a_versioned_tree() {
     ];
     for root in ["plain", "versioned"] {
         for (count, script) in scripts.iter().enumerate() {
-            // One copy is cheaper than the commands that fill a tree, and only some scripts need its description.
+            // Only some scripts need a description of the tree.
             let was = if script.contains("$was") {
                 "was=$(state $top)"
             } else {
                 "true"
             };
-            let start = format!("top=/{root}/{count}; d=$M$top; cp -a model $d; {was}; at=$(now)");
+            let start = format!("top=/{root}/{count}; d=$M$top; fill $top; {was}; at=$(now)");
             mount.run(&format!("{FUNCTIONS}{start}\n{script}"));
         }
     }
