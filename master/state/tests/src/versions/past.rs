@@ -415,7 +415,13 @@ fn a_tree_that_has_taken_a_path_closes_the_past_of_the_former_one() {
             let words = Vec::from_iter(step.split(' ').map(|word| format!("/v/{word}")));
             match &words[1..] {
                 [from, to] => world.run(rename(from, to, false)),
-                [at, ..] if is_versioned => world.run(remove(at, true)),
+                // A versioned directory must be empty before it is removed.
+                [at] if is_versioned => {
+                    if !at.ends_with("/f") && !story.contains("old/f") {
+                        world.run(remove(&format!("{at}/f"), false)).unwrap();
+                    }
+                    world.run(remove(at, false))
+                }
                 _ => world.act(&words[1], EditAction::Trash { recursive: true }),
             }
             .unwrap();

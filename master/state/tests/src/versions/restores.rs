@@ -470,8 +470,10 @@ fn a_history_lacks_a_directory_that_had_the_path_after_the_grant() {
         let (path, name) = (path("/v"), team.to_owned());
         world.run(ClientCommand::CreateSnapshot { path, name }).unwrap();
     };
-    let leave = |world: &mut World| {
-        world.run(remove("/v/d", true)).unwrap();
+    let leave = |world: &mut World, team: &str| {
+        for at in [format!("/v/d/{team}").as_str(), "/v/d/f", "/v/d"] {
+            world.run(remove(at, false)).unwrap();
+        }
         world.act("/p", EditAction::Trash { recursive: true }).unwrap();
     };
     let swap = |world: &mut World, moves: [(&str, &str); 2]| {
@@ -480,7 +482,7 @@ fn a_history_lacks_a_directory_that_had_the_path_after_the_grant() {
         }
     };
     work(&mut world, "earlier");
-    leave(&mut world);
+    leave(&mut world, "earlier");
     work(&mut world, "own");
     for at in ["/v/d", "/p/d"] {
         for change in [grant("guest", at, Right::Write), grant_history(at)] {
@@ -489,7 +491,7 @@ fn a_history_lacks_a_directory_that_had_the_path_after_the_grant() {
     }
     swap(&mut world, [("/v/d", "/v/away"), ("/p", "/away")]);
     work(&mut world, "stranger");
-    leave(&mut world);
+    leave(&mut world, "stranger");
     swap(&mut world, [("/v/away", "/v/d"), ("/away", "/p")]);
     work(&mut world, "later");
 
