@@ -73,7 +73,7 @@ pub(crate) fn store(tx: &mut Tx<'_>, holder: &Identity, mut new: KeyRestriction)
         }
         for path in &after {
             if !before.contains(path) || old.suspended.contains(path) && !new.suspended.contains(path) {
-                let binding = new_binding(tx.rows(), path, holder)?;
+                let binding = new_binding(tx.rows(), path, &holder.id)?;
                 bind(tx, path, holder, Some(binding))?;
             }
         }
@@ -88,7 +88,7 @@ pub(crate) fn store(tx: &mut Tx<'_>, holder: &Identity, mut new: KeyRestriction)
 
 /// Returns the binding for a grant on `path` that `holder` gets now. Whatever had that path earlier counts as another directory, except
 /// while a former grant of `holder` worked there. The grant of a history is the operator's consent to read all of that.
-fn new_binding(rows: &dyn Rows, path: &FsPath, holder: &Identity) -> Result<Binding, RowsError> {
+fn new_binding(rows: &dyn Rows, path: &FsPath, holder: &str) -> Result<Binding, RowsError> {
     let Some((directory, since)) = present_since(rows, path)? else {
         return Ok(Binding::Awaited);
     };
@@ -96,7 +96,7 @@ fn new_binding(rows: &dyn Rows, path: &FsPath, holder: &Identity) -> Result<Bind
         return Ok(Binding::to(Some(directory)));
     }
     let mut granted = key::get(rows, &GrantedPathKey::of(path))?.unwrap_or_default().0;
-    let mut displaced = match granted.remove(&holder.id) {
+    let mut displaced = match granted.remove(holder) {
         Some(Binding::Bound { displaced, .. }) => displaced,
         _ => vec![(0, u64::MAX)],
     };
@@ -205,7 +205,8 @@ pub(crate) fn withhold_restored(tx: &mut Tx<'_>, top: &FsPath) -> Result<(), Row
         let awaiting = Vec::from_iter(granted.0.values_mut().filter(|binding| **binding == Binding::Awaited));
         if !awaiting.is_empty() && present(tx.rows(), &row.path()?)?.is_some() {
             for binding in awaiting {
-                *binding = Binding::bound(Vec::new());
+                let (inodes, displaced) = (Vec::new(), vec![(0, u64::MAX)]);
+                *binding = Binding::Bound { inodes, displaced };
             }
             tx.put(&row, &granted);
         }
@@ -247,8 +248,10 @@ pub(crate) fn review(tx: &mut Tx<'_>, top: &FsPath) -> Result<(), RowsError> {
         let path = row.path()?;
         let (directory, mut granted) = (present(tx.rows(), &path)?, old.clone());
         for (name, binding) in &mut granted.0 {
-            if *binding == Binding::Awaited || is_decided_elsewhere(tx.rows(), name, &path)? {
+            if is_decided_elsewhere(tx.rows(), name, &path)? {
                 *binding = Binding::to(directory);
+            } else if *binding == Binding::Awaited {
+                *binding = new_binding(tx.rows(), &path, name)?;
             }
             let is_suspended = !binding.admits(directory);
             note_displacement(binding, is_suspended && directory.is_some(), tx.moment().0);
@@ -279,9 +282,10 @@ fn note_displacement(binding: &mut Binding, is_displaced: bool, now: u64) {
 
 /// Returns whether `rights` cover `path` only through grants whose paths belonged to other directories at `revision`.
 pub(super) fn was_foreign(rows: &dyn Rows, rights: &Rights, path: &FsPath, revision: u64) -> Result<bool, RowsError> {
+    let is_foreign = |binding: &Binding| *binding == Binding::Awaited || binding.was_displaced(revision);
     let mut is_covered = false;
     for grant in rights.grants.iter().filter(|grant| grant.path.holds(path)) {
-        if !is_true_of_bindings(rows, rights, &grant.path, |binding| binding.was_displaced(revision))? {
+        if !is_true_of_bindings(rows, rights, &grant.path, is_foreign)? {
             return Ok(false);
         }
         is_covered = true;

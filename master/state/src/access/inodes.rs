@@ -24,35 +24,41 @@ use crate::store::tx::{ApplyError, Tx};
 /// The beginning of the path at which a client opens an upload for a file that has no name. The file's inode number follows.
 const STAND_IN_PREFIX: &str = "/.unlinked-";
 
-/// Returns the path by which the inode `ino` is judged. If it has no path and never had one, that is `/`.
+/// Returns the path by which the inode `ino` is judged. That is `/` if it has no path and never had one, or if it has left
+/// the path while another directory had the place of the granted one.
 fn judged_path(rows: &dyn Rows, ino: Ino) -> Result<FsPath, RowsError> {
     let (mut names, mut at) = (Vec::new(), ino);
-    let mut top = FsPath::root();
+    let (mut top, mut left) = (FsPath::root(), None);
     while at != Ino::ROOT {
         let inode = lookup::inode_by_number(rows, at)?;
-        let Some(Parent { ino: parent, name, .. }) =
-            inode.map(|inode| inode.parent).filter(|_| names.len() <= DEPTH_MAX)
-        else {
+        let Some(inode) = inode.filter(|_| names.len() <= DEPTH_MAX) else {
             return Ok(FsPath::root());
         };
-        if parent == Parent::NOWHERE {
-            top = match (key::get(rows, &TrashKey(at))?, key::get(rows, &FormerPathKey(at))?) {
+        if inode.parent.ino == Parent::NOWHERE {
+            (top, left) = match (key::get(rows, &TrashKey(at))?, key::get(rows, &FormerPathKey(at))?) {
                 (Some(removal), _) if super::paths::hides(rows, &removal)? => return Ok(FsPath::root()),
-                (Some(removal), _) => removal.path,
-                (None, Some(FormerPath(path))) => path,
+                (Some(removal), _) => (removal.path.clone(), Some(removal.revision())),
+                (None, Some(FormerPath(path))) => {
+                    // A hard link that is kept open may have another name, whose revision says nothing about this path.
+                    let own = key::require(rows, &InodeKey(at))?;
+                    (path, (!own.has_name()).then_some(own.parent.since.0))
+                }
                 (None, None) => return Ok(FsPath::root()),
             };
             break;
         }
-        names.push(name);
-        at = parent;
+        at = inode.parent.ino;
+        names.push(inode.parent.name);
     }
-    if names.is_empty() {
-        return Ok(top);
+    if !names.is_empty() {
+        names.reverse();
+        let above = top.as_str().trim_end_matches('/');
+        top = FsPath::parse(&format!("{above}/{}", names.join("/"))).unwrap_or_else(|_| FsPath::root());
     }
-    names.reverse();
-    let above = top.as_str().trim_end_matches('/');
-    Ok(FsPath::parse(&format!("{above}/{}", names.join("/"))).unwrap_or_else(|_| FsPath::root()))
+    Ok(match left {
+        Some(revision) if past::is_foreign(rows, &top, revision)? => FsPath::root(),
+        _ => top,
+    })
 }
 
 /// Returns where the inode `ino` lies for the reader of `rows`. Only a directory that has a path can be an ancestor.

@@ -77,7 +77,7 @@ pub(crate) fn covers(rows: &dyn Rows, path: &FsPath, revision: u64) -> Result<bo
 }
 
 /// Returns whether the reader of `rows` has the history of `path`, but not for all times.
-fn has_gaps(rows: &dyn Rows, path: &FsPath) -> Result<bool, RowsError> {
+pub(crate) fn has_gaps(rows: &dyn Rows, path: &FsPath) -> Result<bool, RowsError> {
     let has_gap = |binding: &Binding| matches!(binding, Binding::Bound { displaced, .. } if !displaced.is_empty());
     Ok(reach_of_present(rows, path) == Reach::Inside && !has_history(rows, path, has_gap)?)
 }
@@ -97,9 +97,12 @@ fn has_history(rows: &dyn Rows, path: &FsPath, is_excluded: impl Fn(&Binding) ->
     Ok(false)
 }
 
-/// Returns whether the old version `ino`, which is at or below `path`, falls into a gap of the reader's history.
-pub(crate) fn hides_version(rows: &dyn Rows, path: &FsPath, ino: Ino) -> Result<bool, RowsError> {
-    Ok(has_gaps(rows, path)? && inodes::reach(rows, ino)? != Reach::Inside)
+/// Returns whether what left `path` at `revision` belonged to another directory than the granted one, and is in no history of the reader.
+pub(crate) fn is_foreign(rows: &dyn Rows, path: &FsPath, revision: u64) -> Result<bool, RowsError> {
+    let Some(rights) = rows.rights() else {
+        return Ok(false);
+    };
+    Ok(granted_directories::was_foreign(rows, rights, path, revision)? && !covers(rows, path, revision)?)
 }
 
 /// Refuses the request unless the reader of `rows` may read the old versions at and below `slot`.

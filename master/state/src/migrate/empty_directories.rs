@@ -3,6 +3,7 @@
 use gabion_protocol::messages::master::DirectoryRemoval;
 use gabion_protocol::path::FsPath;
 
+use crate::access::past;
 use crate::namespace::removed_directories;
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::store::key::{self, Inode, Key as _, RemovedDirectoryKey};
@@ -55,8 +56,13 @@ pub fn list(
         && from < to
         && let Some((row, newest)) = key::scan::<RemovedDirectoryKey>(rows, &from, &to, 1)?.pop()
     {
-        let removed = removed_directories::first_since(rows, &row.path, at_ms)?.map_or(newest, |(_, first)| first);
-        (from, bytes) = (behind(&row.path), bytes + row.path.as_str().len());
+        let first = removed_directories::first_since(rows, &row.path, at_ms)?;
+        let (revision, removed) = first.unwrap_or((row.removed.0, newest));
+        from = behind(&row.path);
+        if past::is_foreign(rows, &row.path, revision.0)? {
+            continue;
+        }
+        bytes += row.path.as_str().len();
         entries.push(DirectoryRemoval {
             path: row.path,
             created_ms: removed.created_ms,

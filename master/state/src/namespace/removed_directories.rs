@@ -11,6 +11,7 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::path::FsPath;
 
+use crate::access::past;
 use crate::migrate::empty_directories;
 use crate::migrate::levels::Added;
 use crate::store::key::{
@@ -58,7 +59,8 @@ pub(super) fn remember(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, inode: &Inode) 
     Ok(())
 }
 
-/// Returns the first directory that was removed from `path` at `at_ms` or later, with the revision of its removal.
+/// Returns the first directory that was removed from `path` at `at_ms` or later and that the reader may see, with the revision of its
+/// removal.
 pub(crate) fn first_since(
     rows: &dyn Rows,
     path: &FsPath,
@@ -66,8 +68,13 @@ pub(crate) fn first_since(
 ) -> Result<Option<(Revision, RemovedDirectory)>, RowsError> {
     let found =
         key::scan_prefix::<RemovedDirectoryKey>(rows, &RemovedDirectoryKey::prefix(path.clone()), LIST_PAGE_MAX)?;
-    let first = found.into_iter().rfind(|(_, directory)| directory.removed_ms >= at_ms);
-    Ok(first.map(|(row, directory)| (row.removed.0, directory)))
+    for (RemovedDirectoryKey { removed, .. }, directory) in found.into_iter().rev() {
+        let Reverse(revision) = removed;
+        if directory.removed_ms >= at_ms && !past::is_foreign(rows, path, revision.0)? {
+            return Ok(Some((revision, directory)));
+        }
+    }
+    Ok(None)
 }
 
 /// Forgets at most `limit` directories that have expired, and returns whether more are due.

@@ -210,9 +210,6 @@ impl Search<'_> {
 
     /// Adds a `place` in the trash or among the old versions. If its file has ended there, this follows the names that it had `until` then.
     fn add_kept(&mut self, (place, file): (&Place, Ino), found: Found, until: Option<u64>) -> Result<(), RowsError> {
-        if place.inode.is_old_version() && past::hides_version(self.rows, &found.path, place.ino)? {
-            return Ok(());
-        }
         let Some(mut sides) = Sides::of_kept(self.rows, place)? else {
             return Ok(());
         };
@@ -532,7 +529,7 @@ impl Search<'_> {
             bytes: 2 * PAGE_BYTES,
         };
         let (page, end) = (
-            key_listing::list_archive(rows, archive, &query, budget)?,
+            key_listing::list_archive(rows, (&directory, archive), &query, budget)?,
             version_position(name, 0),
         );
         let mut next = page.next.filter(|next| is_below || *next < end);

@@ -1,10 +1,11 @@
 //! Finds the permissions that a directory had before it was removed, so that a restore can create it again.
 
 use gabion_protocol::ids::Ino;
-use gabion_protocol::messages::master::{Attributes, Entry, KeptIn, Metadata};
+use gabion_protocol::messages::master::{AttributeFilter, Attributes, Entry, KeptIn, KeyQuery, Metadata};
 use gabion_protocol::path::FsPath;
 
 use super::ReadError;
+use super::key_listing::{self, Budget};
 use crate::access::past;
 use crate::features::versions::directories::Remembered;
 use crate::history::slot::Slot;
@@ -12,7 +13,7 @@ use crate::namespace::symlinks::{self, FinalSymlink, PathEnd};
 use crate::namespace::{removed_directories, trashed_trees};
 use crate::store::key::{self, AttributesKey, InodeKey};
 use crate::store::reply::Refusal;
-use crate::store::rows::Rows;
+use crate::store::rows::{Rows, RowsError};
 
 pub use crate::migrate::empty_directories::list;
 
@@ -66,7 +67,9 @@ pub fn find(rows: &dyn Rows, path: &FsPath, kept_in: KeptIn, at_ms: i64) -> Resu
             if let Some(slot) = Slot::of(rows, path)? {
                 past::require_old_versions(rows, &slot)?;
                 let remembered = Remembered::at(rows, &slot)?;
-                if let Some(former) = remembered.filter(|former| former.until_ms >= at_ms || present.is_none()) {
+                if let Some(former) = remembered.filter(|former| former.until_ms >= at_ms || present.is_none())
+                    && !is_hidden(rows, &slot)?
+                {
                     let (mode, attributes) = former.permissions_at(at_ms);
                     return Ok(described(path, mode, attributes));
                 }
@@ -74,6 +77,21 @@ pub fn find(rows: &dyn Rows, path: &FsPath, kept_in: KeptIn, at_ms: i64) -> Resu
         }
     }
     present.map_or_else(unknown, describe)
+}
+
+/// Returns whether all old versions below `slot` fall into gaps of the reader's history.
+fn is_hidden(rows: &dyn Rows, slot: &Slot) -> Result<bool, RowsError> {
+    let (true, Some(twin)) = (past::has_gaps(rows, &slot.path)?, slot.archive_directory(rows)?) else {
+        return Ok(false);
+    };
+    let query = KeyQuery {
+        attributes: AttributeFilter::None.and_symlinks(),
+        limit: 1,
+        ..KeyQuery::default()
+    };
+    let (names, bytes) = (key_listing::FILE_SEARCH_MAX, 0);
+    let page = key_listing::list_archive(rows, (&slot.path, twin), &query, Budget { names, bytes })?;
+    Ok(page.keys.is_empty() && page.next.is_none())
 }
 
 /// Describes a directory of which only the mode and the attributes are known.

@@ -111,7 +111,7 @@ pub fn list(rows: &dyn Rows, path: &FsPath, query: &KeyQuery, budget: Budget) ->
         past::require_old_versions(rows, &slot)?;
         archive = slot.archive_directory(rows)?;
     }
-    let old = archive.map(|archive| key_listing::list_archive(rows, archive, query, budget));
+    let old = archive.map(|archive| key_listing::list_archive(rows, (path, archive), query, budget));
     let old = old.transpose()?.unwrap_or_default();
     let current = match key_listing::list(rows, path, query, budget) {
         // The directory may have been removed together with its files.
@@ -137,14 +137,8 @@ pub fn list(rows: &dyn Rows, path: &FsPath, query: &KeyQuery, budget: Budget) ->
         .min();
     let resumed = resume(rows, path, query)?;
     let mut merged = BTreeMap::new();
-    let mut old_keys = Vec::new();
-    for listed in old.keys {
-        match &listed.metadata {
-            Some(found) if past::hides_version(rows, path, found.entry.ino)? => {}
-            _ => old_keys.push(without_number(listed)),
-        }
-    }
-    for listed in old_keys.into_iter().chain(current.keys).chain(resumed.current) {
+    let old_keys = old.keys.into_iter().map(without_number);
+    for listed in old_keys.chain(current.keys).chain(resumed.current) {
         let Some(ListedKey { key, metadata }) = as_version(rows, path, listed)? else {
             continue;
         };

@@ -467,6 +467,9 @@ fn a_history_lacks_a_directory_that_had_the_path_after_the_grant() {
             world.home(top, 0o755, team);
             (0..2).for_each(|_| drop(world.put(&format!("{top}/{team}"), b"x").unwrap()));
         }
+        let below = format!("/v/d/{team}-below");
+        world.home(&below, 0o750, team);
+        world.run(remove(&below, true)).unwrap();
         let (path, name) = (path("/v"), team.to_owned());
         world.run(ClientCommand::CreateSnapshot { path, name }).unwrap();
     };
@@ -495,15 +498,28 @@ fn a_history_lacks_a_directory_that_had_the_path_after_the_grant() {
     swap(&mut world, [("/v/away", "/v/d"), ("/away", "/p")]);
     work(&mut world, "later");
 
-    let query = KeyQuery {
-        limit: 100,
+    let mut query = KeyQuery {
+        limit: 1,
         ..KeyQuery::default()
     };
-    let listed = world.machine.read_as("guest", |rows| {
-        read::versions::list(rows, &path("/v/d"), &query, UNLIMITED)
-            .unwrap()
-            .versions
-    });
+    let mut listed = Vec::new();
+    while listed.is_empty() || query.after.is_some() {
+        let list = |rows: &dyn Rows| read::versions::list(rows, &path("/v/d"), &query, UNLIMITED).unwrap();
+        let page = world.machine.read_as("guest", list);
+        assert!(!format!("{page:?}").contains("stranger"), "{page:?}");
+        listed.extend(page.versions);
+        query.after = page.next;
+    }
+    let is_remembered = |at: String| {
+        let find = |rows: &dyn Rows| read::former_directories::find(rows, &path(&at), KeptIn::Versions, 0).is_ok();
+        world.machine.read_as("guest", find)
+    };
+    let reads_by_number = |at: String| {
+        let (path, at_ms) = (path(&at), None);
+        let trashed = read::trashed(&world.machine.rows, &TrashRef::Within { path, at_ms });
+        let ino = trashed.unwrap().id.ino;
+        world.machine.read_as("guest", |rows| read::inode(rows, ino).is_ok())
+    };
     let has_history = |at: String| {
         let mut next = Some(HistoryPart::Snapshots(None));
         while let Some(part) = next {
@@ -528,8 +544,11 @@ fn a_history_lacks_a_directory_that_had_the_path_after_the_grant() {
             listed.iter().any(|version| version.key == team),
             has_history(file),
             has_history(format!("/p/d/{team}")),
+            listed.iter().any(|version| version.key == format!("{team}-below/")),
+            is_remembered(format!("/v/d/{team}-below")),
+            reads_by_number(format!("/p/d/{team}")),
         ];
-        assert_eq!(found, [expected; 6], "{team}");
+        assert_eq!(found, [expected; 9], "{team}");
     }
     assert!(!world.guest_reads(&path("/v/.versions/d")));
     for (team, result) in [("stranger", Err(ErrorCode::NotFound)), ("earlier", Ok(()))] {
@@ -540,4 +559,60 @@ fn a_history_lacks_a_directory_that_had_the_path_after_the_grant() {
         );
     }
     world.machine.check();
+}
+
+#[test]
+fn a_grant_shows_nothing_that_an_earlier_directory_has_left() {
+    for is_granted_first in [false, true] {
+        let mut world = World::new();
+        world.reach(6);
+        // Each team leaves a deleted file, the permissions of a directory, and a file in the trash.
+        let work = |world: &mut World, team: &str| {
+            let [deleted, below] = ["deleted", team].map(|name| format!("/p/d/{name}"));
+            world.put(&deleted, b"x").unwrap();
+            world.home(&below, 0o750, team);
+            let files = [world.ino(&deleted), world.ino(&format!("{below}/f"))];
+            world.run(discard(&format!("{below}/f"))).unwrap();
+            for at in [deleted, below] {
+                world.run(remove(&at, true)).unwrap();
+            }
+            files
+        };
+        let shows = |world: &World, team: &str, files: [Ino; 2]| {
+            world.machine.read_as("guest", |rows| {
+                let below = path(&format!("/p/d/{team}"));
+                let (removed, _) = read::former_directories::list(rows, &path("/p/d"), 0, None).unwrap();
+                let [deleted, trashed] =
+                    files.map(|ino| read::rights::check_right(rows, ino, &path("/"), Right::Read).is_ok());
+                let is_remembered = read::former_directories::find(rows, &below, KeptIn::Trash, 0).is_ok();
+                [
+                    deleted,
+                    trashed,
+                    is_remembered,
+                    removed.iter().any(|found| found.path == below),
+                ]
+            })
+        };
+        world.home("/p/d", 0o755, "earlier");
+        let (earlier, inside) = (work(&mut world, "earlier"), world.ino("/p/d/f"));
+        world.act("/p", EditAction::Trash { recursive: true }).unwrap();
+        if is_granted_first {
+            world.machine.change_keys(grant("guest", "/p/d", Right::Write));
+            assert_eq!(shows(&world, "earlier", earlier), [false; 4]);
+        }
+        world.home("/p/d", 0o755, "own");
+        world.machine.change_keys(grant("guest", "/p/d", Right::Write));
+        let own = work(&mut world, "own");
+        let reads_inside = world.machine.read_as("guest", |rows| read::inode(rows, inside).is_ok());
+        assert_eq!(
+            (
+                reads_inside,
+                shows(&world, "earlier", earlier),
+                shows(&world, "own", own)
+            ),
+            (false, [false; 4], [true; 4]),
+            "{is_granted_first}"
+        );
+        world.machine.check();
+    }
 }
