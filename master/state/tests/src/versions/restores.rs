@@ -469,7 +469,9 @@ fn a_history_lacks_a_directory_that_had_the_path_after_the_grant() {
         }
         let below = format!("/v/d/{team}-below");
         world.home(&below, 0o750, team);
-        world.run(remove(&below, true)).unwrap();
+        for at in [format!("{below}/f"), below] {
+            world.run(remove(&at, false)).unwrap();
+        }
         let (path, name) = (path("/v"), team.to_owned());
         world.run(ClientCommand::CreateSnapshot { path, name }).unwrap();
     };
