@@ -502,6 +502,7 @@ fn a_history_lacks_a_directory_that_had_the_path_after_the_grant() {
 
     let mut query = KeyQuery {
         limit: 1,
+        is_recursive: false,
         ..KeyQuery::default()
     };
     let mut listed = Vec::new();
