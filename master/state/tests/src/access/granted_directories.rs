@@ -187,3 +187,15 @@ fn a_grant_without_a_directory_does_not_take_one_that_is_restored_in_place() {
     root.run_all(&mut machine, [discard("/t"), restore("/t", Some("/u"))]);
     assert!(reads(&machine, "ann", "/u/a"));
 }
+
+#[test]
+fn a_grant_does_not_show_a_file_that_had_its_path() {
+    let (mut machine, mut root) = cluster(Machine::with_access_control());
+    for (name, at) in [("ann", "/t/a"), ("boss", "/t/a"), ("boss", "/t")] {
+        machine.change_keys(grant(name, at, Right::Write));
+    }
+    root.run_all(&mut machine, [rename("/t/a", "/old", false)]);
+    root.put(&mut machine, "/t/a");
+    root.run_all(&mut machine, [discard("/t/a"), rename("/old", "/t/a", false)]);
+    assert_eq!(["ann", "boss"].map(|name| trash(&machine, name).len()), [0, 1]);
+}
