@@ -117,7 +117,8 @@ impl Comparison<'_> {
         {
             removals.push(within);
         }
-        removals.extend(Box::pin(self.lost_versions(which)).await?);
+        let versions = Box::pin(self.lost_versions(which, &removals)).await?;
+        removals.extend(versions);
         let total = removals.len();
         self.replaces = if self.options.force {
             Replaces::Everything

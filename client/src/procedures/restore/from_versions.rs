@@ -15,7 +15,7 @@ pub(super) fn is_marker(version: &Metadata) -> bool {
     version.version_info().is_some_and(|info| info.is_marker)
 }
 
-fn is_null(version: &Metadata) -> bool {
+pub(super) fn is_null(version: &Metadata) -> bool {
     version.version_info().is_some_and(|info| info.id() == VersionId::Null)
 }
 

@@ -10,11 +10,11 @@ use gabion_protocol::access::Reach;
 use gabion_protocol::access::hidden::VERSION_LOSS;
 use gabion_protocol::ids::StateTime;
 use gabion_protocol::messages::decode;
-use gabion_protocol::messages::master::{HistoryPart, Lead, TrashId, TrashOrigin};
+use gabion_protocol::messages::master::{HistoryPart, Lead, TrashCause, TrashId, TrashOrigin};
 
 use super::Removals;
 use super::comparison::{Comparison, Old, above, all, is_old, known, rebase, special};
-use super::from_versions::{is_marker, stored, stored_at};
+use super::from_versions::{is_marker, is_null, stored, stored_at};
 use super::removals::{Removal, by_number, is_content_of, order, was_removed};
 use crate::procedures::snapshot::holds_same;
 use crate::versions::existed_since_ms;
@@ -48,8 +48,8 @@ fn number(version: &Metadata) -> u64 {
 
 /// Returns the entry that the trash would have for an old `version` of `path`, if any.
 ///
-/// Earlier releases recorded no cause. Their version counts as removed if the `next` one is a delete marker, although a rename leaves one
-/// too. Like their entries of the trash, it has no origin.
+/// Earlier releases recorded no cause, and mirrors copy none. Such a version has no origin. It counts as removed if the `next` one is a
+/// delete marker, although a rename leaves one too.
 fn as_entry(path: &FsPath, version: &Metadata, next: Option<&Metadata>) -> Option<TrashEntry> {
     if !is_old(version) || is_marker(version) {
         return None;
@@ -58,12 +58,10 @@ fn as_entry(path: &FsPath, version: &Metadata, next: Option<&Metadata>) -> Optio
         let (removed_ms, origin) = decode::<Option<(i64, TrashOrigin)>>(bytes).ok()??;
         (number(version), removed_ms, Some(origin))
     } else {
-        let marker = next.filter(|next| is_marker(next))?;
-        (
-            marker.revision.map_or(0, |revision| revision.changed),
-            existed_since_ms(marker),
-            None,
-        )
+        let changed = |found: &Metadata| found.revision.map_or(0, |revision| revision.changed);
+        // A null marker may have displaced the removed file. The version below it is then an older one.
+        let marker = next.filter(|next| is_marker(next) && (!is_null(next) || changed(next) == changed(version)))?;
+        (changed(marker), existed_since_ms(marker), None)
     };
     let ino = version.entry.ino;
     Some(TrashEntry {
@@ -97,6 +95,31 @@ impl Lost {
 
     fn version(&self) -> &Metadata {
         &self.versions[self.index]
+    }
+
+    /// Returns whether a later version has ended without a record. That may have been the last loss of the path.
+    fn precedes_unknown(&self) -> bool {
+        self.versions[..self.index]
+            .iter()
+            .any(|later| is_old(later) && !is_marker(later) && later.attribute(VERSION_LOSS).is_none())
+    }
+
+    /// Makes a version without an origin part of the mirror's round that has removed both it and its `directory`.
+    fn join_round(&mut self, directory: &TrashEntry) {
+        if let Some(round) = &directory.origin
+            && round.is_mirrored
+            && self.entry.origin.is_none()
+            && (round.revision..=directory.id.removed).contains(&self.entry.id.removed)
+        {
+            self.entry.removed_ms = directory.removed_ms;
+            self.entry.origin = Some(TrashOrigin {
+                directory: directory.id.ino,
+                cause: TrashCause::Removed,
+                original: None,
+                directory_modified: None,
+                ..round.clone()
+            });
+        }
     }
 
     /// Returns what it shares with the other names that its file has lost in the same operation.
@@ -147,17 +170,18 @@ impl Comparison<'_> {
         let file = known(self.stat(&self.source).await)?
             .flatten()
             .map(|found| found.entry.ino);
-        let (places, mut found) = (known(self.places().await)?.unwrap_or_default(), Vec::new());
+        let (places, mut found) = (known(self.places().await)?.unwrap_or_default(), Vec::<Lost>::new());
         for place in &places {
             found.extend(self.lost_from(place, false, file).await?);
         }
+        found.retain(|lost| !lost.precedes_unknown());
         let removals = self.without_restored(found, &places).await?;
         Ok(removals.into_iter().max_by_key(order))
     }
 
-    /// Returns the versions that the source has lost, as far as `which` can choose them.
-    pub(super) async fn lost_versions(&mut self, which: Removals) -> Result<Vec<Removal>, Error> {
-        let (mut places, mut found) = (self.places().await?, Vec::new());
+    /// Returns the versions that the source has lost, as far as `which` can choose them. It has lost the `trashed` entries too.
+    pub(super) async fn lost_versions(&mut self, which: Removals, trashed: &[Removal]) -> Result<Vec<Removal>, Error> {
+        let (mut places, mut found) = (self.places().await?, Vec::<Lost>::new());
         if places.iter().all(|place| place.former.is_some()) {
             for root in self.versioned_below().await? {
                 let (path, former) = (root.clone(), None);
@@ -166,6 +190,18 @@ impl Comparison<'_> {
         }
         for place in &places {
             found.extend(self.lost_from(place, true, None).await?);
+        }
+        let mut directories = BTreeMap::<FsPath, Vec<&TrashEntry>>::new();
+        for (entry, _) in trashed {
+            if entry.entry.is_directory() && !matches!(which, Removals::Since(_)) {
+                directories.entry(entry.path.clone()).or_default().push(entry);
+            }
+        }
+        for lost in &mut found {
+            let parent = lost.entry.path.parent_and_name().map(|(parent, _)| parent);
+            for directory in parent.and_then(|parent| directories.get(&parent)).into_iter().flatten() {
+                lost.join_round(directory);
+            }
         }
         // Without an origin, only its time can choose a version.
         found.retain(|Lost { entry, .. }| match which {
