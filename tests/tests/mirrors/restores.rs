@@ -1,4 +1,4 @@
-//! A restore of a source's masters never leaves both sites writable.
+//! A restore of a source's masters never leaves both sites writable. A target can undo what its rounds have removed.
 
 use gabion_tests::command::Tool;
 
@@ -36,4 +36,33 @@ fn a_restored_source_is_writable_only_after_it_has_asked_the_other_site() {
     first.mirror(&second, "failback projects --apply").run().ok();
     assert_eq!(first.read("new"), b"written at the second site");
     assert_eq!(second.status()["role"], "target");
+}
+
+#[test]
+fn a_promoted_target_undoes_the_removals_in_a_versioned_tree() {
+    let (source, target) = Site::pair(small().start(), small().start());
+    source.operate("versions enable /projects");
+    for name in ["d/e/file", "replaced", "suspended"] {
+        source.put(name, b"first");
+    }
+    target.update(&source);
+    source.operate("rm -r /projects/d /projects/replaced");
+    source.put("replaced", b"second");
+    source.put("replaced", b"third");
+    source.operate("versions suspend /projects");
+    source.put("suspended", b"second");
+    target.update(&source);
+    source.operate("rm /projects/suspended");
+    target.update(&source);
+    target.gabion("mirror promote projects --apply").run().ok();
+
+    target.operate("trash restore -r /projects/d");
+    assert_eq!(target.read("d/e/file"), b"first");
+    target.operate("trash restore /projects/suspended");
+    assert_eq!(target.read("suspended"), b"second");
+    // The target does not know how the second version has ended, so it must not offer the first.
+    assert_eq!(
+        target.gabion("trash restore --force /projects/replaced").run().code(),
+        3
+    );
 }
