@@ -3,18 +3,21 @@
 //! One that succeeds gives the tree the entries, the content and the hard links of its source. It widens no permissions unless it is
 //! asked for the old ones. One that is refused changes nothing.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_client::procedures::Control;
 use gabion_client::procedures::restore::{self, Choice, Options, Source};
 use gabion_client::{Client, Error, ErrorCode};
 
 use super::model::exceptions;
-use super::model::image::{Image, Node, Permissions, SUPERUSER, ancestors, is_within};
+use super::model::image::{Image, Node, SUPERUSER, ancestors, is_within};
+use super::model::lineage::Lineage;
 use super::site::insist;
 use super::state::Tree;
 use crate::faults::choose;
 use crate::known::{self, Breach, Facts};
+
+type Lineages<'a> = BTreeMap<&'a String, Lineage<'a>>;
 
 /// A restore in place.
 pub(super) struct Restore<'a> {
@@ -24,6 +27,8 @@ pub(super) struct Restore<'a> {
     pub(super) path: &'a str,
     /// The whole tree as it should be afterwards, with the old permissions.
     pub(super) expected: Image,
+    /// The tree as the source has it, and the position in [`Tree::past`] from which the later states follow.
+    pub(super) old: (&'a Image, usize),
     /// The hard links that may leave the restored entry. `expected` has their ends as separate files.
     pub(super) outer_links: Vec<OuterLink>,
     pub(super) knows: Knows,
@@ -71,10 +76,14 @@ impl Restore<'_> {
             choose(&[Choice::Narrow, Choice::Narrow, Choice::Old]),
         );
         let mut facts = tree.facts(["restore", "any change"]);
+        tree.past.push(before.clone());
+        let past = tree.past[self.old.1..].to_vec();
+        let lineages = self.lineages(&past, &before, tree.settings.contains("versions"));
         loop {
             let result = run(&tree.site.team, &self.source, &self.options.clone().permissions(choice)).await;
             tree.image = tree.site.observe().await;
             let Err(error) = result else {
+                tree.past.push(tree.image.clone());
                 let expected = self.with_outer_links(&tree.image, choice);
                 self.check_entries(&tree.image, expected.clone(), choice, &facts);
                 if choice != Choice::Old {
@@ -86,8 +95,10 @@ impl Restore<'_> {
             tracing::info!(error = error.report(), "tree: a restore was refused");
             tree.image.check(&before, &facts);
             tree.image.check_links(&before, &facts);
-            if error.code() == ErrorCode::Conflict && choice == Choice::Narrow {
-                // An owner has changed, so the user must choose.
+            if error.code() == ErrorCode::Conflict
+                && choice == Choice::Narrow
+                && lineages.values().any(Lineage::has_new_owner)
+            {
                 choice = choose(&[Choice::KeepOwner, Choice::Old]);
                 continue;
             }
@@ -95,6 +106,15 @@ impl Restore<'_> {
             exceptions::check(&facts, exceptions::errno(&error), error.report());
             return false;
         }
+    }
+
+    /// Follows each entry that comes back through the `past`, which ends with the state `before` the restore.
+    fn lineages<'b>(&'b self, past: &'b [Image], before: &Image, is_versioned: bool) -> Lineages<'b> {
+        let states = Vec::from_iter([self.old.0].into_iter().chain(past));
+        let has_versions = is_versioned && !matches!(self.source, Source::Snapshot { .. });
+        let returns = |path: &&String| is_within(path, self.path) || !before.0.contains_key(*path);
+        let follow = |path: &'b String| (path, Lineage::new(&self.old.0.0[path], &states, has_versions));
+        self.expected.0.keys().filter(returns).map(follow).collect()
     }
 
     /// Returns the expected tree with the outer links that are due, and those that were `found`. Their ends share the old permissions.
@@ -157,7 +177,7 @@ impl Restore<'_> {
             let old = expected.0.get(path);
             let moved = old.and_then(|old| before.0.values().find(|now| now.id == old.id));
             let limits = [old, moved.filter(|_| is_within(path, self.path)), before.0.get(path)];
-            let exceeds = |limit: &Node| mode(node) & !mode(limit) != 0;
+            let exceeds = |limit: &Node| node.mode() & !limit.mode() != 0;
             if found.is_wider(before, path) || limits.into_iter().flatten().any(exceeds) {
                 let details = format!("{path:.30} is {node:?}, but its old, last and present states are {limits:?}");
                 known::report(Breach::WiderAccess, facts, details);
@@ -170,8 +190,4 @@ impl Restore<'_> {
             }
         }
     }
-}
-
-fn mode(node: &Node) -> u32 {
-    node.permissions.map_or(0o7777, |Permissions { mode, .. }| mode)
 }

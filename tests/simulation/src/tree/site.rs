@@ -211,6 +211,7 @@ async fn read_tree(client: &Client, top: &FsPath, contents: &mut Contents) -> Im
                 id: entry.ino.0,
                 content,
                 permissions,
+                is_ownerless: attributes.owner.is_empty(),
             },
         );
     }

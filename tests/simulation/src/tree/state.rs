@@ -47,6 +47,8 @@ pub(super) struct Tree {
     pub(super) site: Site,
     pub(super) doors: Doors,
     pub(super) image: Image,
+    /// The states that calls and restores have found and left at the first site, from the oldest on.
+    pub(super) past: Vec<Image>,
     /// The facts that hold for the whole tree, such as `versions`.
     pub(super) settings: Facts,
     /// The calls that the features have not been told about yet.
@@ -76,6 +78,7 @@ impl Tree {
             doors: Doors::start(has_write_back).await,
             image: site.observe().await,
             site,
+            past: Vec::new(),
             settings: Facts::new(),
             records: Vec::new(),
             purged: Vec::new(),
@@ -183,6 +186,9 @@ impl Tree {
             is_synced,
         } = attempt;
         let before = self.image.clone();
+        if !self.is_away {
+            self.past.extend(queued.iter().chain([&before]).cloned());
+        }
         let mut states = call.states(&before, user);
         let mut expected = states.last().expect("a call has a result").clone();
         let mut found = self.site.observe().await;
@@ -229,6 +235,7 @@ impl Tree {
         }
         if !self.is_away {
             accesses::notice(&mut self.accesses, &found);
+            self.past.push(found.clone());
         }
         self.image = found.clone();
         self.records.push(Record {

@@ -84,6 +84,7 @@ async fn schedule(tree: &Tree) -> Snapshot {
                 return Snapshot {
                     name: taken.name,
                     image: tree.image.clone(),
+                    since: tree.past.len(),
                 };
             }
             None => pause(500).await,

@@ -21,6 +21,8 @@ pub(super) struct Snapshots(Vec<Snapshot>);
 pub(super) struct Snapshot {
     pub(super) name: String,
     pub(super) image: Image,
+    /// The length of [`Tree::past`] when it was taken.
+    pub(super) since: usize,
 }
 
 impl Feature for Snapshots {
@@ -58,6 +60,7 @@ impl Snapshot {
         Self {
             name,
             image: tree.image.clone(),
+            since: tree.past.len(),
         }
     }
 
@@ -108,6 +111,7 @@ impl Snapshot {
             options: Options::default().delete(true),
             path,
             expected,
+            old: (&self.image, self.since),
             outer_links,
             knows: Knows::Links,
             is_recent: false,

@@ -239,6 +239,7 @@ async fn undo(
         options: Options::default().parents(true),
         path,
         expected,
+        old: (before, tree.past.len()),
         outer_links: Vec::new(),
         knows: match (facts.contains(UPGRADED), is_versioned) {
             // Each copy that went to the trash before the upgrade is a separate file.

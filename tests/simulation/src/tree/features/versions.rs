@@ -176,6 +176,7 @@ impl Versions {
 async fn go_back(tree: &mut Tree) {
     let (mut expected, admin, clock) = (tree.image.clone(), &tree.site.admin, elsewhere());
     let (versions, first_record) = (tree.site.versions("").await, tree.records.len());
+    let since = tree.past.len();
     // The times of versions are those of the leader's clock, and have whole milliseconds.
     let at_ms = must(async || admin.create_dir(&clock).await).await.modified_ms;
     tokio::time::sleep(Duration::from_millis(2)).await;
@@ -224,7 +225,8 @@ async fn go_back(tree: &mut Tree) {
         source: Source::Versions { path: top(), at_ms },
         options: Options::default().delete(true),
         path: "",
-        expected,
+        expected: expected.clone(),
+        old: (&expected, since),
         outer_links: Vec::new(),
         knows: Knows::LinksOfEqualPermissions,
         is_recent,

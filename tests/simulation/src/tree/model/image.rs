@@ -34,6 +34,8 @@ pub(crate) struct Node {
     pub(crate) content: Option<Bytes>,
     /// This is `None` in an expectation that leaves them open.
     pub(crate) permissions: Option<Permissions>,
+    /// Whether it was observed without an owner. Its permissions then show the superuser.
+    pub(crate) is_ownerless: bool,
 }
 
 impl Node {
@@ -42,12 +44,23 @@ impl Node {
             id: u64::MAX - next_number(),
             content,
             permissions,
+            is_ownerless: false,
         }
     }
 
     fn grants(&self, user: u32, bits: u32) -> bool {
         let grants = |Permissions { owner, mode, .. }| (if owner == user { mode >> 6 } else { mode }) & bits == bits;
         self.permissions.is_some_and(grants)
+    }
+
+    pub(crate) fn owner(&self) -> Option<u32> {
+        self.permissions
+            .filter(|_| !self.is_ownerless)
+            .map(|permissions| permissions.owner)
+    }
+
+    pub(crate) fn mode(&self) -> u32 {
+        self.permissions.map_or(0o7777, |permissions| permissions.mode)
     }
 
     pub(crate) fn length(&self) -> usize {
@@ -61,8 +74,9 @@ impl fmt::Debug for Node {
             Some(bytes) => write!(f, "{} bytes with CRC {:08x}", bytes.len(), crc32fast::hash(bytes))?,
             None => write!(f, "a directory")?,
         }
+        let note = if self.is_ownerless { " (no owner)" } else { "" };
         self.permissions
-            .map_or(Ok(()), |permissions| write!(f, ", {permissions:?}"))
+            .map_or(Ok(()), |permissions| write!(f, ", {permissions:?}{note}"))
     }
 }
 

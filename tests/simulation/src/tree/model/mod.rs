@@ -4,3 +4,4 @@ pub(super) mod call;
 mod comparison;
 pub(super) mod exceptions;
 pub(super) mod image;
+pub(crate) mod lineage;

@@ -1,0 +1,61 @@
+//! What has become of an entry since the state that a restore brings back. `docs/reference/permissions.md` has the rules.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::image::{Image, Node, SUPERUSER, ancestors};
+
+pub(crate) struct Lineage<'a> {
+    pub(crate) old: &'a Node,
+    /// The last states of the entry, and of those that have taken one of its names.
+    last: Vec<(u64, &'a Image)>,
+}
+
+impl<'a> Lineage<'a> {
+    /// Follows `old` through the `states` of the tree. If it `has_versions`, each name and content has a last state of its own.
+    pub(crate) fn new(old: &'a Node, states: &[&'a Image], has_versions: bool) -> Self {
+        let (mut ids, mut taken, mut last) = (BTreeSet::from([old.id]), BTreeSet::new(), BTreeMap::new());
+        for &image in states {
+            for (path, node) in &image.0 {
+                // A name stays the same if a directory above it is renamed.
+                let below =
+                    ancestors(path).filter_map(|above| Some((Some(image.0.get(above)?.id), &path[above.len()..])));
+                let places = Vec::from_iter(below.chain([(None, path.as_str())]));
+                let is_alike = node.content.is_some() == old.content.is_some();
+                if ids.contains(&node.id) || is_alike && places.iter().any(|place| taken.contains(place)) {
+                    ids.insert(node.id);
+                    taken.extend(places);
+                    last.insert((node.id, has_versions.then_some((path, &node.content))), image);
+                }
+            }
+        }
+        let last = Vec::from_iter(last.into_iter().map(|((id, _), image)| (id, image)));
+        Self { old, last }
+    }
+
+    /// Returns each name in each last state.
+    fn names(&self) -> impl Iterator<Item = (&'a Image, &'a String)> {
+        self.last
+            .iter()
+            .flat_map(|&(id, image)| image.names(id).map(move |name| (image, name)))
+    }
+
+    pub(crate) fn last(&self) -> impl Iterator<Item = &'a Node> {
+        self.names().map(|(image, name)| &image.0[name])
+    }
+
+    /// Returns whether the user must choose between the old owner and a new one.
+    pub(crate) fn has_new_owner(&self) -> bool {
+        let is_open_directory = |node: &Node| node.content.is_none() && node.mode() & 0o005 == 0o005;
+        let differs = |last: &Node| match (self.old.owner(), last.owner()) {
+            (Some(old), None) => old != SUPERUSER && !is_open_directory(last),
+            (None, Some(_)) => !self.keeps_first_owner(),
+            (old, last) => old != last,
+        };
+        self.old.permissions.is_none() || self.last().any(differs)
+    }
+
+    /// Returns whether the entry had no owner, and keeps one that it has got since.
+    pub(crate) fn keeps_first_owner(&self) -> bool {
+        self.old.is_ownerless && self.old.content.is_some() && self.old.mode() & 0o004 != 0
+    }
+}
