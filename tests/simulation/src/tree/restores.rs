@@ -10,7 +10,7 @@ use gabion_client::procedures::restore::{self, Choice, Options, Source};
 use gabion_client::{Client, Error, ErrorCode};
 
 use super::model::exceptions;
-use super::model::image::{Image, Node, SUPERUSER, ancestors, is_within};
+use super::model::image::{Image, Node, SUPERUSER, is_within};
 use super::model::lineage::Lineage;
 use super::site::insist;
 use super::state::Tree;
@@ -32,10 +32,6 @@ pub(super) struct Restore<'a> {
     /// The hard links that may leave the restored entry. `expected` has their ends as separate files.
     pub(super) outer_links: Vec<OuterLink>,
     pub(super) knows: Knows,
-    /// Whether it follows right after the mistake, so that a removed entry has not changed since.
-    pub(super) is_recent: bool,
-    /// Whether a directory above the restored entry has changed its permissions or was replaced. `expected` shows only its present state.
-    pub(super) has_changed_parents: bool,
 }
 
 /// A restored name and one outside the restored entry, which were one file in the source, or are one before the restore.
@@ -87,7 +83,8 @@ impl Restore<'_> {
                 let expected = self.with_outer_links(&tree.image, choice);
                 self.check_entries(&tree.image, expected.clone(), choice, &facts);
                 if choice != Choice::Old {
-                    self.check_narrowed(&tree.image, &expected, &before, &facts);
+                    self.check_not_wider(&tree.image, &expected, &before, &facts);
+                    self.check_not_narrower(&tree.image, &expected, &lineages, choice, &facts);
                 }
                 tracing::info!("tree: a restore has succeeded");
                 return true;
@@ -159,20 +156,8 @@ impl Restore<'_> {
         }
     }
 
-    /// Checks that nobody has gained access, and that the entries have their old permissions wherever those have not changed since.
-    fn check_narrowed(&self, found: &Image, expected: &Image, before: &Image, facts: &Facts) {
-        let is_recent = self.is_recent;
-        let is_unchanged = |path: &str| match (before.0.get(path), expected.0.get(path)) {
-            (Some(now), Some(old)) => now.permissions == old.permissions && (is_recent || now.id == old.id),
-            _ => is_recent,
-        };
-        // All names of a file share its permissions.
-        let is_exact = |old: &Node| {
-            let mut places = expected
-                .names(old.id)
-                .flat_map(|name| ancestors(name).chain([name.as_str()]));
-            !self.has_changed_parents && places.all(is_unchanged)
-        };
+    /// Checks that nobody has gained access.
+    fn check_not_wider(&self, found: &Image, expected: &Image, before: &Image, facts: &Facts) {
         for (path, node) in &found.0 {
             let old = expected.0.get(path);
             let moved = old.and_then(|old| before.0.values().find(|now| now.id == old.id));
@@ -182,10 +167,50 @@ impl Restore<'_> {
                 let details = format!("{path:.30} is {node:?}, but its old, last and present states are {limits:?}");
                 known::report(Breach::WiderAccess, facts, details);
             }
-            if let Some(old) = old.filter(|old| is_exact(old))
-                && node.permissions != old.permissions
-            {
-                let details = format!("{path:.30} is {node:?} instead of {old:?}");
+        }
+    }
+
+    /// Checks that each entry has its owner, and all that both its old and its last permissions allow.
+    fn check_not_narrower(
+        &self,
+        found: &Image,
+        expected: &Image,
+        lineages: &Lineages<'_>,
+        choice: Choice,
+        facts: &Facts,
+    ) {
+        for (path, old) in expected.0.iter().filter(|(_, old)| old.permissions.is_some()) {
+            // All names of a file share its permissions.
+            let names = Vec::from_iter(expected.names(old.id).filter_map(|name| lineages.get_key_value(name)));
+            let (node, last) = (
+                &found.0[path],
+                Vec::from_iter(names.iter().flat_map(|(_, lineage)| lineage.last())),
+            );
+            let states = || last.iter().copied().chain([old]);
+            let is_private = names
+                .iter()
+                .any(|(name, lineage)| lineage.may_be_private(name, self.old.0, found));
+            let least = states().fold(if is_private { 0o700 } else { 0o777 }, |mode, state| {
+                mode & state.mode()
+            });
+
+            let has_acl = |node: &Node| node.permissions.is_some_and(|permissions| permissions.has_acl);
+            // An ACL that allows nothing may go.
+            let needs_acl =
+                states().all(has_acl) && (least & 0o070 != 0 || states().all(|state| state.mode() == least));
+            let acl_fits = if has_acl(node) { has_acl(old) } else { !needs_acl };
+
+            let shown = |node: &Node| node.permissions.map(|permissions| permissions.owner);
+            let keeps_owner =
+                choice == Choice::KeepOwner || names.iter().any(|(_, lineage)| lineage.keeps_first_owner());
+            let owner_fits = match keeps_owner && !last.is_empty() {
+                true => last
+                    .iter()
+                    .any(|last| shown(last) == shown(node) || last.is_ownerless && shown(old) == shown(node)),
+                false => shown(old) == shown(node),
+            };
+            if least & !node.mode() != 0 || !acl_fits || !owner_fits {
+                let details = format!("{path:.30} is {node:?} after {choice:?}, but was {old:?}, and last {last:?}");
                 known::report(Breach::WrongPermissions, facts, details);
             }
         }

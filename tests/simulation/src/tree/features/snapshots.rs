@@ -114,11 +114,6 @@ impl Snapshot {
             old: (&self.image, self.since),
             outer_links,
             knows: Knows::Links,
-            is_recent: false,
-            has_changed_parents: ancestors(path).any(|directory| {
-                let [old, now] = [&self.image, &tree.image].map(|image| &image.0[directory]);
-                old.id != now.id || old.permissions != now.permissions
-            }),
         };
         restore.check(tree).await;
     }

@@ -247,8 +247,6 @@ async fn undo(
             (true, true) => Knows::LinksOfEqualPermissions,
             (true, false) => Knows::Links,
         },
-        is_recent: true,
-        has_changed_parents: false,
     };
     restore.check(tree).await
 }

@@ -219,8 +219,6 @@ async fn go_back(tree: &mut Tree) {
             changed.for_each(|node| node.permissions = None);
         }
     }
-    // An entry that has moved into a closed directory comes back private.
-    let is_recent = matches!(records, [only] if !matches!(only.call.action, Action::Rename(_)));
     let restore = Restore {
         source: Source::Versions { path: top(), at_ms },
         options: Options::default().delete(true),
@@ -229,8 +227,6 @@ async fn go_back(tree: &mut Tree) {
         old: (&expected, since),
         outer_links: Vec::new(),
         knows: Knows::LinksOfEqualPermissions,
-        is_recent,
-        has_changed_parents: false,
     };
     restore.check(tree).await;
 }

@@ -43,6 +43,22 @@ impl<'a> Lineage<'a> {
         self.names().map(|(image, name)| &image.0[name])
     }
 
+    /// Returns whether a directory above the entry has opened between the `source` and the `result`, in which the entry is at `path`.
+    /// It may also have moved into a closed one.
+    pub(crate) fn may_be_private(&self, path: &str, source: &Image, result: &Image) -> bool {
+        let is_closed =
+            |image: &Image, directory: &str| image.0.get(directory).is_some_and(|node| node.mode() & 0o001 == 0);
+        let has_opened =
+            |directory: &str| !(ancestors(path).any(|above| above == directory) && is_closed(result, directory));
+        let was_hidden = |(image, name): (&Image, &String)| {
+            // A hard link that it already had in a closed directory does not count.
+            let is_old_link = name != path && source.0.get(name).is_some_and(|node| node.id == image.0[name].id);
+            let counts = |above: &str| is_closed(image, above) && !(is_old_link && is_closed(source, above));
+            ancestors(name).any(|above| counts(above) && has_opened(above))
+        };
+        ancestors(path).any(|above| is_closed(source, above) && has_opened(above)) || self.names().any(was_hidden)
+    }
+
     /// Returns whether the user must choose between the old owner and a new one.
     pub(crate) fn has_new_owner(&self) -> bool {
         let is_open_directory = |node: &Node| node.content.is_none() && node.mode() & 0o005 == 0o005;
