@@ -205,19 +205,8 @@ async fn go_back(tree: &mut Tree) {
             }
         }
     }
-    // Only snapshots record a change of permissions.
-    let records = &tree.records[first_record..];
-    for Record { call, before, .. } in records {
-        if matches!(
-            call.action,
-            Action::SetMode(_) | Action::SetAcl(_) | Action::SetOwner(_)
-        ) {
-            let changed = expected
-                .0
-                .values_mut()
-                .filter(|node| node.id == before.0[&call.path].id);
-            changed.for_each(|node| node.permissions = None);
-        }
+    for (path, node) in expected.0.iter_mut().filter(|(_, node)| node.permissions.is_some()) {
+        follow_permissions(path, node, &tree.records[first_record..]);
     }
     let restore = Restore {
         source: Source::Versions { path: top(), at_ms },
@@ -229,6 +218,32 @@ async fn go_back(tree: &mut Tree) {
         knows: Knows::LinksOfEqualPermissions,
     };
     restore.check(tree).await;
+}
+
+/// Gives `node` the permissions that its version at `path` had in the end, because a change of those leaves no version.
+fn follow_permissions(path: &str, node: &mut Node, records: &[Record]) {
+    for Record {
+        call,
+        facts,
+        after,
+        has_succeeded,
+        ..
+    } in records
+    {
+        // A write leaves a version even if the content stays the same.
+        if *has_succeeded && facts.contains("write") && after.names(node.id).any(|name| *name == call.path) {
+            return;
+        }
+        let last = match node.content {
+            Some(_) => after
+                .0
+                .get(path)
+                .filter(|last| last.id == node.id && last.content == node.content),
+            None => after.0.values().find(|last| last.id == node.id),
+        };
+        let Some(last) = last else { return };
+        node.clone_from(last);
+    }
 }
 
 #[derive(Clone)]
