@@ -144,6 +144,12 @@ impl Restore<'_> {
             let mut files = Vec::new();
             for (path, node) in &mut expected.0 {
                 let Node { id, permissions, .. } = found.0[path];
+                // With the old permissions, only a difference between those separates two names.
+                let permissions = if choice == Choice::Old {
+                    node.permissions
+                } else {
+                    permissions
+                };
                 // An image shows the superuser both for that owner and for none, which are different owners.
                 let may_differ = keeps_owners && permissions.is_some_and(|shown| shown.owner == SUPERUSER);
                 let file = (node.id, permissions, may_differ.then_some(id));
