@@ -6,6 +6,7 @@ use bytes::Bytes;
 use gabion_client::procedures::restore::{Choice, Options, Removals, Source};
 use gabion_client::versions::split_version_position;
 use gabion_client::{ErrorCode, TrashEntry, TrashRef};
+use gabion_protocol::messages::master::TrashLoss;
 
 use crate::known::{self, Breach};
 use crate::operators::upgrade;
@@ -22,8 +23,8 @@ use crate::workload::one_in;
 pub(super) struct Trash {
     /// The files that the next audit must find.
     lost: Vec<Lost>,
-    /// The number of entries that the trash had given up at the last audit.
-    given_up: u64,
+    /// What the trash had given up at the last audit.
+    given_up: Vec<TrashLoss>,
 }
 
 struct Lost {
@@ -99,12 +100,22 @@ impl Trash {
         self.lost.retain(|lost| !tree.purged.contains(&lost.content));
         // A fault may have filled the disks since the last audit.
         let losses = must(async || admin.trash_losses(&top()).await).await;
-        let given_up = losses.iter().map(|loss| loss.entries).sum();
-        if std::mem::replace(&mut self.given_up, given_up) != given_up {
-            self.lost.clear();
-        }
+        let earlier = std::mem::replace(&mut self.given_up, losses.clone());
+        let bytes = |losses: &[TrashLoss]| losses.iter().map(|loss| loss.bytes).sum::<u64>();
+        let mut bytes_left = bytes(&losses).saturating_sub(bytes(&earlier));
         for lost in std::mem::take(&mut self.lost) {
-            if !lost.has_version(tree).await {
+            if lost.has_version(tree).await {
+                continue;
+            }
+            let is_reported = losses
+                .iter()
+                .any(|loss| !earlier.contains(loss) && lost.is_within(loss));
+            if let Some(left) = bytes_left
+                .checked_sub(lost.content.len() as u64)
+                .filter(|_| is_reported)
+            {
+                bytes_left = left;
+            } else {
                 let details = format!("{} has lost {} bytes", lost.call, lost.content.len());
                 known::report(Breach::Unrecoverable, &tree.facts(lost.call.facts()), details);
             }
@@ -113,6 +124,11 @@ impl Trash {
 }
 
 impl Lost {
+    /// Returns whether `loss` is about a directory that has held the file, or its null version.
+    fn is_within(&self, loss: &TrashLoss) -> bool {
+        at("/.versions").holds(&loss.directory) || self.names.iter().any(|name| loss.directory.holds(&at(name)))
+    }
+
     async fn has_version(&self, tree: &Tree) -> bool {
         for name in self.names.iter().filter(|_| tree.settings.contains("versions")) {
             for (path, version) in tree.site.versions(name).await {
