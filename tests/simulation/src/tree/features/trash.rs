@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use gabion_client::procedures::restore::{Choice, Options, Removals, Source};
 use gabion_client::versions::split_version_position;
-use gabion_client::{ErrorCode, TrashEntry, TrashRef};
+use gabion_client::{TrashEntry, TrashRef};
 use gabion_protocol::messages::master::TrashLoss;
 
 use crate::known::{self, Breach};
@@ -148,12 +148,15 @@ pub(super) async fn drain(site: &Site) -> Vec<(String, Option<Bytes>)> {
     for entry in entries(site).await {
         let (source, to) = (Source::Trash(TrashRef::Ino(entry.id.ino)), elsewhere());
         let options = Options::default().to(to.clone()).permissions(Choice::Old);
-        let result = restores::run(&site.admin, &source, &options).await;
         // In a versioned tree, a directory brings back what the same operation has removed from it.
-        let has_returned = found.iter().any(|(path, _)| path == path_of(&entry));
-        if has_returned && result.as_ref().is_err_and(|error| error.code() == ErrorCode::NotFound) {
+        let is_same = |(path, content): &(String, Option<Bytes>)| {
+            let length = content.as_ref().map(|content| content.len() as u64);
+            path == path_of(&entry) && length == entry.entry.is_file().then_some(entry.entry.length)
+        };
+        if found.iter().any(is_same) && entries(site).await.iter().all(|left| left.id != entry.id) {
             continue;
         }
+        let result = restores::run(&site.admin, &source, &options).await;
         result.unwrap_or_else(|error| panic!("{} cannot leave the trash: {}", entry.path, error.report()));
         for (below, node) in site.read(&to).await.0 {
             found.push((format!("{}{below}", path_of(&entry)), node.content));
