@@ -1,7 +1,7 @@
 //! What every restore promises, whatever its source.
 //!
 //! One that succeeds gives the tree the entries, the content and the hard links of its source. It widens no permissions unless it is
-//! asked for the old ones. One that is refused changes nothing.
+//! asked for the old ones. A dry run ends in the same way. Neither that nor a refused restore changes anything.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use gabion_client::{Client, Error, ErrorCode};
 use super::model::exceptions;
 use super::model::image::{Image, Node, SUPERUSER, is_within};
 use super::model::lineage::Lineage;
-use super::site::insist;
+use super::site::{insist, must, top};
 use super::state::Tree;
 use crate::faults::choose;
 use crate::known::{self, Breach, Facts};
@@ -64,6 +64,31 @@ pub(super) async fn run(client: &Client, source: &Source, options: &Options) -> 
     .await
 }
 
+/// Lists the trash and the versions. A fault may fill the disks and so change the trash, so that counts only afterwards.
+async fn kept_states(tree: &Tree) -> BTreeSet<(String, u64)> {
+    let mut kept = BTreeSet::new();
+    if tree.is_calm {
+        let trash = must(async || tree.site.admin.trash_below(&[&top()]).await).await;
+        kept.extend(trash.iter().map(|entry| (entry.path.to_string(), entry.id.ino.0)));
+    }
+    if tree.settings.contains("versions") {
+        let versions = tree.site.versions("").await;
+        kept.extend(versions.into_iter().map(|(path, version)| (path, version.number)));
+    }
+    kept
+}
+
+/// Checks that the tree is as `before`, and that the trash and the versions still have what they have `kept`.
+async fn check_unchanged(tree: &mut Tree, before: &Image, kept: &BTreeSet<(String, u64)>, facts: &Facts) {
+    let found = tree.site.observe().await;
+    found.check(before, facts);
+    found.check_links(before, facts);
+    if let Some(state) = kept_states(tree).await.symmetric_difference(kept).next() {
+        let details = format!("a dry run or a refused restore has added or removed the earlier state {state:?}");
+        known::report(Breach::WrongContent, facts, details);
+    }
+}
+
 impl Restore<'_> {
     /// Restores with a random choice of permissions, checks the result, and returns whether the restore has succeeded.
     pub(super) async fn check(&self, tree: &mut Tree) -> bool {
@@ -76,7 +101,16 @@ impl Restore<'_> {
         let past = tree.past[self.old.1..].to_vec();
         let lineages = self.lineages(&past, &before, tree.settings.contains("versions"));
         loop {
-            let result = run(&tree.site.team, &self.source, &self.options.clone().permissions(choice)).await;
+            let (options, kept) = (self.options.clone().permissions(choice), kept_states(tree).await);
+            let plan = async || restore::plan(&tree.site.team, &self.source, &options, &Control::new()).await;
+            let refusal = insist(plan).await.err().map(|error| error.code());
+            check_unchanged(tree, &before, &kept, &facts).await;
+            let result = run(&tree.site.team, &self.source, &options).await;
+            let code = result.as_ref().err().map(Error::code);
+            if code != refusal {
+                let details = format!("a dry run ends with {refusal:?}, but the restore with {result:?}");
+                known::report(Breach::WrongReport, &facts, details);
+            }
             tree.image = tree.site.observe().await;
             let Err(error) = result else {
                 tree.past.push(tree.image.clone());
@@ -90,8 +124,7 @@ impl Restore<'_> {
                 return true;
             };
             tracing::info!(error = error.report(), "tree: a restore was refused");
-            tree.image.check(&before, &facts);
-            tree.image.check_links(&before, &facts);
+            check_unchanged(tree, &before, &kept, &facts).await;
             if error.code() == ErrorCode::Conflict
                 && choice == Choice::Narrow
                 && lineages.values().any(Lineage::has_new_owner)
