@@ -6,16 +6,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_client::procedures::Control;
-use gabion_client::procedures::restore::{self, Choice, Options, Source};
+use gabion_client::procedures::restore::{self, Choice, Options, Removals, Source};
 use gabion_client::{Client, Error, ErrorCode};
 
 use super::model::exceptions;
 use super::model::image::{Image, Node, SUPERUSER, is_within};
 use super::model::lineage::Lineage;
-use super::site::{insist, must, top};
+use super::site::{at, insist, must, top};
 use super::state::Tree;
 use crate::faults::choose;
 use crate::known::{self, Breach, Facts};
+use crate::operators::upgrade;
+use crate::workload::one_in;
 
 type Lineages<'a> = BTreeMap<&'a String, Lineage<'a>>;
 
@@ -97,6 +99,8 @@ impl Restore<'_> {
             choose(&[Choice::Narrow, Choice::Narrow, Choice::Old]),
         );
         let mut facts = tree.facts(["restore", "any change"]);
+        let undoes = tree.is_calm && !upgrade::is_pending() && one_in(3);
+        let began_ms = if undoes { Some(tree.site.moment().await) } else { None };
         tree.past.push(before.clone());
         let past = tree.past[self.old.1..].to_vec();
         let lineages = self.lineages(&past, &before, tree.settings.contains("versions"));
@@ -121,6 +125,9 @@ impl Restore<'_> {
                     self.check_not_narrower(&tree.image, &expected, &lineages, choice, &facts);
                 }
                 tracing::info!("tree: a restore has succeeded");
+                if let Some(began_ms) = began_ms {
+                    self.undo(tree, &before, began_ms).await;
+                }
                 return true;
             };
             tracing::info!(error = error.report(), "tree: a restore was refused");
@@ -135,6 +142,35 @@ impl Restore<'_> {
             facts.extend(tree.quota_facts(&before, &self.expected, &[self.path]).await);
             exceptions::check(&facts, exceptions::errno(&error), error.report());
             return false;
+        }
+    }
+
+    /// Undoes the restore, and checks that all has come back that it has replaced, removed or changed. What it has added may stay.
+    async fn undo(&self, tree: &mut Tree, before: &Image, began_ms: i64) {
+        let within = |image: &Image| {
+            let old = image.within(self.path).filter(|(path, _)| before.0.contains_key(*path));
+            Image(old.map(|(path, node)| (path.clone(), node.clone())).collect())
+        };
+        let (path, which) = (at(self.path), Removals::Since(began_ms));
+        let options = Options::default().force(true).permissions(Choice::Old);
+        let result = run(&tree.site.team, &Source::Removals { path, which }, &options).await;
+        let (mut facts, expected) = (tree.facts(["restore", "undo a restore", "any change"]), within(before));
+        let restored = std::mem::replace(&mut tree.image, tree.site.observe().await);
+        tree.past.push(tree.image.clone());
+        match result {
+            // A restore that has only added entries has left nothing to undo.
+            Err(error) if error.code() != ErrorCode::NotFound => {
+                tree.image.check(&restored, &facts);
+                let mut both = restored.clone();
+                both.0.extend(expected.0);
+                facts.extend(tree.quota_facts(&restored, &both, &[self.path]).await);
+                exceptions::check(&facts, exceptions::errno(&error), error.report());
+            }
+            _ => {
+                let found = within(&tree.image);
+                found.check(&expected, &facts);
+                found.check_links(&expected, &facts);
+            }
         }
     }
 

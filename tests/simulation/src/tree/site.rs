@@ -95,6 +95,16 @@ impl Site {
         read_tree(&self.admin, directory, &mut Contents::new()).await
     }
 
+    /// Returns a time on the leader's clock that lies after all changes so far, and before the next one.
+    pub(super) async fn moment(&self) -> i64 {
+        // The times of versions and removals have whole milliseconds.
+        let (clock, tick) = (elsewhere(), Duration::from_millis(2));
+        tokio::time::sleep(tick).await;
+        let at_ms = must(async || self.admin.create_dir(&clock).await).await.modified_ms;
+        tokio::time::sleep(tick).await;
+        at_ms
+    }
+
     pub(super) async fn quota(&self) -> QuotaUse {
         must(async || self.admin.quota(&top()).await).await.own
     }

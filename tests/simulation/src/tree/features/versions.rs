@@ -4,7 +4,6 @@
 //! the same bytes. A paged listing returns each version once and in order, even while others are added.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use bytes::Bytes;
 use gabion_client::procedures::restore::{Options, Source};
@@ -17,7 +16,7 @@ use crate::tree::feature::Feature;
 use crate::tree::model::call::{Action, new_content};
 use crate::tree::model::image::Node;
 use crate::tree::restores::{Knows, Restore};
-use crate::tree::site::{at, elsewhere, insist, must, top};
+use crate::tree::site::{at, insist, must, top};
 use crate::tree::state::{Record, Tree};
 use crate::workload::{is_accepted, one_in, put};
 
@@ -174,12 +173,10 @@ impl Versions {
 
 /// Makes some calls, and then restores the files to the time before them.
 async fn go_back(tree: &mut Tree) {
-    let (mut expected, admin, clock) = (tree.image.clone(), &tree.site.admin, elsewhere());
+    let mut expected = tree.image.clone();
     let (versions, first_record) = (tree.site.versions("").await, tree.records.len());
     let since = tree.past.len();
-    // The times of versions are those of the leader's clock, and have whole milliseconds.
-    let at_ms = must(async || admin.create_dir(&clock).await).await.modified_ms;
-    tokio::time::sleep(Duration::from_millis(2)).await;
+    let at_ms = tree.site.moment().await;
     tree.work(fastrand::usize(1..6)).await;
     // A draft that a write has continued was never closed in that state, so the file goes back to the version before it.
     let (later, mut earlier) = (tree.site.versions("").await, BTreeMap::new());
