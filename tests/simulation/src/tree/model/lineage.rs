@@ -72,6 +72,6 @@ impl<'a> Lineage<'a> {
 
     /// Returns whether the entry had no owner, and keeps one that it has got since.
     pub(crate) fn keeps_first_owner(&self) -> bool {
-        self.old.is_ownerless && self.old.content.is_some() && self.old.mode() & 0o004 != 0
+        self.old.is_ownerless && self.old.mode() & 0o004 != 0
     }
 }
