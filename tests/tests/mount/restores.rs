@@ -97,6 +97,9 @@ fn a_tree_comes_back_as_it_was() {
         fails 'to none' gabion trash restore /k; gabion trash restore --keep-owner /k
         [ $(cat k) = old ]; [ $(stat -c %u k) != 54321 ]
         chmod 600 k; echo new > l; chown 54321 l; mv l k; fails 'from none' gabion trash restore /k"#,
+        // The first owner of a private directory gets none of its past.
+        r#"gabion mkdir /given; echo old | gabion upload - /given/f; gabion chmod 700 /given; gabion snapshot create /given@s
+        gabion rm /given/f; chown 54321 given; fails 'from none' gabion snapshot restore /given@s"#,
         // A replacement without an owner takes nothing from root.
         r#"echo old > of-root; echo new | gabion upload - /unowned; gabion mv -f /unowned /of-root
         gabion trash restore /of-root; [ $(cat of-root) = old ]"#,

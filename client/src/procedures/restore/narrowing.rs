@@ -98,8 +98,8 @@ impl<'a> Narrowing<'a> {
         if both.owner.is_empty() && matches!(then.owner.as_str(), "root" | "0") {
             both.owner.clone_from(&then.owner);
         }
-        // The new owner of a file that had none gains nothing if everybody could read it.
-        let is_given = then.owner.is_empty() && (kind == NewEntry::Directory || then.mode() & READ != 0);
+        // The new owner of an entry that had none gains nothing if everybody could read it.
+        let is_given = then.owner.is_empty() && then.mode() & READ != 0;
         let has_other_owner = both.owner != then.owner && !is_given;
         if has_other_owner && options.permissions == Choice::OldOwner {
             both.owner.clone_from(&then.owner);
