@@ -18,12 +18,38 @@ use crate::store::tx::{ApplyError, Tx, at_most};
 
 /// Returns what the delegate `holder` of the key `issuer` may do.
 pub(super) fn standing(rows: &dyn Rows, holder: &Identity, issuer: &str) -> Result<Standing, RowsError> {
+    let own = keys::restriction(rows, holder)?;
+    if own.is_revoked || is_refused(rows, holder)? {
+        return Ok(Standing::Revoked);
+    }
+    let rights = granted(rows, holder, own, issuer)?;
+    Ok(match limit(rows, issuer)? {
+        Standing::Revoked => Standing::Revoked,
+        Standing::Full => Standing::of(rights.sorted()),
+        Standing::Confined(limit) => Standing::of(rights.within(&limit)),
+    })
+}
+
+/// Returns the rights that all have to allow what the delegate `name` of the key `issuer` does, each with the paths of its own grants.
+pub(super) fn required_rights(rows: &dyn Rows, name: &str, issuer: &str) -> Result<Vec<Rights>, RowsError> {
+    let (role, id) = (Role::Client, name.to_owned());
+    let holder = Identity { role, id };
+    let mut all = vec![granted(rows, &holder, keys::restriction(rows, &holder)?, issuer)?];
+    if let Standing::Confined(limit) = limit(rows, issuer)? {
+        all.push(Rights::clone(&limit));
+    }
+    Ok(all)
+}
+
+/// Returns what the key `issuer` may do itself.
+fn limit(rows: &dyn Rows, issuer: &str) -> Result<Standing, RowsError> {
     let (role, id) = (Role::Client, issuer.to_owned());
-    let (own, limit) = (
-        keys::restriction(rows, holder)?,
-        keys::standing(rows, &Identity { role, id })?,
-    );
-    let (is_revoked, mut grants) = (own.is_revoked, own.into_working_grants().unwrap_or_default());
+    keys::standing(rows, &Identity { role, id })
+}
+
+/// Returns the working grants of `holder`, who has the restrictions `own`, and those of their groups.
+fn granted(rows: &dyn Rows, holder: &Identity, own: KeyRestriction, issuer: &str) -> Result<Rights, RowsError> {
+    let mut grants = own.into_working_grants().unwrap_or_default();
     for group in groups(rows, holder)? {
         grants.extend(
             of_group(rows, issuer, &group)?
@@ -35,13 +61,7 @@ pub(super) fn standing(rows: &dyn Rows, holder: &Identity, issuer: &str) -> Resu
         grants = guest_grants::effective(rows, tag, grants)?;
     }
     let key = holder.id.clone();
-    let rights = Rights { key, grants };
-    Ok(match limit {
-        _ if is_revoked || is_refused(rows, holder)? => Standing::Revoked,
-        Standing::Revoked => Standing::Revoked,
-        Standing::Full => Standing::of(rights.sorted()),
-        Standing::Confined(limit) => Standing::of(rights.within(&limit)),
-    })
+    Ok(Rights { key, grants })
 }
 
 /// Returns the grants of `group`. A revoked one has none.

@@ -282,6 +282,19 @@ fn note_displacement(binding: &mut Binding, is_displaced: bool, now: u64) {
 
 /// Returns whether `rights` cover `path` only through grants whose paths belonged to other directories at `revision`.
 pub(super) fn was_foreign(rows: &dyn Rows, rights: &Rights, path: &FsPath, revision: u64) -> Result<bool, RowsError> {
+    let Some((issuer, _)) = split_delegate(&rights.key) else {
+        return has_only_foreign_grants(rows, rights, path, revision);
+    };
+    // A person's rights have the narrower of their own path and their console's, so they do not show all bindings that count.
+    for rights in delegates::required_rights(rows, &rights.key, issuer)? {
+        if has_only_foreign_grants(rows, &rights, path, revision)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn has_only_foreign_grants(rows: &dyn Rows, rights: &Rights, path: &FsPath, revision: u64) -> Result<bool, RowsError> {
     let is_foreign = |binding: &Binding| *binding == Binding::Awaited || binding.was_displaced(revision);
     let mut is_covered = false;
     for grant in rights.grants.iter().filter(|grant| grant.path.holds(path)) {

@@ -199,3 +199,19 @@ fn a_grant_does_not_show_a_file_that_had_its_path() {
     root.run_all(&mut machine, [discard("/t/a"), rename("/old", "/t/a", false)]);
     assert_eq!(["ann", "boss"].map(|name| trash(&machine, name).len()), [0, 1]);
 }
+
+#[test]
+fn a_person_sees_no_strangers_trash_whichever_of_their_grant_and_their_consoles_is_narrower() {
+    for (console, person) in [("/t/a", "/t"), ("/t", "/t/a"), ("/t/a", "/")] {
+        let (mut machine, mut root) = cluster(Machine::with_access_control());
+        for (name, at) in [("web", console), ("web/ann", person)] {
+            machine.change_keys(grant(name, at, Right::Write));
+        }
+        root.run_all(&mut machine, [discard("/t/a/f"), rename("/t", "/old", false)]);
+        root.put(&mut machine, "/t/a/secret");
+        let removals = [discard("/t/a/secret"), rename("/t", "/other", false)];
+        root.run_all(&mut machine, removals);
+        root.run_all(&mut machine, [rename("/old", "/t", false)]);
+        assert_eq!(trash(&machine, "web/ann"), ["/t/a/f"], "{console} and {person}");
+    }
+}
