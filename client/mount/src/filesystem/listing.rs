@@ -226,8 +226,7 @@ impl Filesystem {
             .iter()
             .filter(|path| is_bare && reach(path) != Reach::Inside);
         lost.find(|lost| is_missed(lost)).map_or(Ok(()), |lost| {
-            let file = granted.file.as_ref().map(|file| file.display().to_string()).unwrap_or_default();
-            tracing::warn!(%lost, %file, "a listing ends with EACCES, because the key has lost a grant; to accept that, unmount and remove this file");
+            tracing::warn!(%lost, files = ?granted.files, "a listing ends with EACCES, because the key has lost a grant; to accept that, unmount and remove these files");
             Err(Errno::EACCES)
         })
     }

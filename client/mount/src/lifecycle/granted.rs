@@ -18,8 +18,10 @@ use crate::options::MountOptions;
 #[derive(Debug, Default)]
 pub(crate) struct Granted {
     pub(crate) paths: BTreeSet<FsPath>,
-    /// The file that keeps `paths`, unless no directory is writable.
-    pub(crate) file: Option<PathBuf>,
+    /// The files that keep `paths`.
+    pub(crate) files: Vec<PathBuf>,
+    /// The one that gets new paths, unless no directory is writable.
+    written: Option<PathBuf>,
 }
 
 impl Granted {
@@ -31,26 +33,30 @@ impl Granted {
         let key = &options.config.key;
         let hash = Sha256::digest(format!("{} {} {}", key.cluster, key.holder, options.directory.as_str()));
         let name = format!("{}.grants", hex(&hash[..16]));
-        let mut directories = outside(&options.mountpoint, "/var/lib").into_iter();
-        directories
-            .find_map(|directory| Self::read(directory.join(&name)).ok())
-            .unwrap_or_default()
+        let directories = outside(&options.mountpoint, "/var/lib");
+        Self::read(directories.iter().map(|directory| directory.join(&name)).collect())
     }
 
-    fn read(file: PathBuf) -> io::Result<Self> {
-        open_private(&file)?;
-        let bytes = std::fs::read(&file)?;
-        let text = String::from_utf8_lossy(&bytes);
-        let paths = text.split('\0').filter_map(|path| FsPath::parse(path).ok()).collect();
-        let file = Some(file);
-        Ok(Self { paths, file })
+    /// Reads all `files`, because an earlier mount may have had other variables, or a directory that is now read-only.
+    fn read(mut files: Vec<PathBuf>) -> Self {
+        let written = files.iter().find(|file| open_private(file).is_ok()).cloned();
+        let mut paths = BTreeSet::new();
+        files.retain(|file| {
+            let Ok(bytes) = std::fs::read(file) else {
+                return false;
+            };
+            let text = String::from_utf8_lossy(&bytes);
+            paths.extend(text.split('\0').filter_map(|path| FsPath::parse(path).ok()));
+            true
+        });
+        Self { paths, files, written }
     }
 
     /// Remembers `paths`, and returns whether any of them is new.
     pub(crate) fn add(&mut self, paths: impl IntoIterator<Item = FsPath>) -> bool {
         let new = paths.into_iter().filter(|path| self.paths.insert(path.clone()));
         let text = String::from_iter(new.map(|path| format!("\0{}", path.as_str())));
-        if let Some(file) = self.file.as_ref().filter(|_| !text.is_empty())
+        if let Some(file) = self.written.as_ref().filter(|_| !text.is_empty())
             && let Err(error) = append(file, &text)
         {
             note(format_args!(
@@ -75,12 +81,23 @@ mod tests {
     #[test]
     fn a_later_mount_knows_the_grants_of_all_earlier_ones() {
         let directory = tempfile::tempdir().unwrap();
-        let read = || Granted::read(directory.path().join("state/ann.grants")).unwrap();
+        let read = || Granted::read(vec![directory.path().join("state/ann.grants")]);
         let paths = ["/a", "/b c"].map(|path| FsPath::parse(path).unwrap());
         for (mut mount, path) in [read(), read()].into_iter().zip(&paths) {
             assert!(mount.add([path.clone()]));
         }
         assert!(!read().add(paths.clone()));
         assert_eq!(read().paths, BTreeSet::from(paths));
+    }
+
+    #[test]
+    fn a_file_counts_even_if_another_directory_is_preferred() {
+        let directory = tempfile::tempdir().unwrap();
+        let [new, old, missing] = ["new", "old", "missing"].map(|name| directory.path().join(name));
+        let path = FsPath::parse("/a").unwrap();
+        assert!(Granted::read(vec![old.clone()]).add([path.clone()]));
+        let later = Granted::read(vec![new.clone(), old.clone(), missing]);
+        assert_eq!(later.paths, BTreeSet::from([path]));
+        assert_eq!(later.files, [new, old]);
     }
 }
