@@ -24,7 +24,7 @@ use crate::store::tx::Tx;
 
 /// The most inodes that a binding remembers **[format]**. Each restore from a snapshot adds one.
 const INODES_MAX: usize = 16;
-/// The most periods with another directory that a binding tells apart **[format]**. The oldest ones are joined.
+/// The most periods without its directory that a binding tells apart **[format]**. The oldest ones are joined.
 const PERIODS_MAX: usize = 16;
 
 /// Returns the directory that a grant on `path` would cover now.
@@ -254,7 +254,9 @@ pub(crate) fn review(tx: &mut Tx<'_>, top: &FsPath) -> Result<(), RowsError> {
                 *binding = new_binding(tx.rows(), &path, name)?;
             }
             let is_suspended = !binding.admits(directory);
-            note_displacement(binding, is_suspended && directory.is_some(), tx.moment().0);
+            // What has just left an empty path is the granted directory itself.
+            let first = is_suspended.then(|| tx.moment().0 + u64::from(directory.is_none()));
+            note_displacement(binding, first, tx.moment().0);
             set_suspended(tx, name, &path, is_suspended)?;
         }
         if granted != old {
@@ -264,15 +266,17 @@ pub(crate) fn review(tx: &mut Tx<'_>, top: &FsPath) -> Result<(), RowsError> {
     Ok(())
 }
 
-/// Begins or ends a period in which another directory has the path of `binding`, at the revision `now`.
-fn note_displacement(binding: &mut Binding, is_displaced: bool, now: u64) {
+/// Begins a period in which the directory of `binding` is away, at the revision `first`. Without that, it ends the period `now`.
+///
+/// A period counts even if the path seems empty, because a file can take it unnoticed.
+fn note_displacement(binding: &mut Binding, first: Option<u64>, now: u64) {
     let Binding::Bound { displaced, .. } = binding else {
         return;
     };
-    match (displaced.last_mut().filter(|(_, last)| *last == u64::MAX), is_displaced) {
-        (Some((_, last)), false) => *last = now,
-        (None, true) => displaced.push((now, u64::MAX)),
-        (Some(_), true) | (None, false) => {}
+    match (displaced.last_mut().filter(|(_, last)| *last == u64::MAX), first) {
+        (Some((_, last)), None) => *last = now,
+        (None, Some(first)) => displaced.push((first, u64::MAX)),
+        (Some(_), Some(_)) | (None, None) => {}
     }
     if displaced.len() > PERIODS_MAX {
         let (first, _) = displaced.remove(0);

@@ -1,15 +1,12 @@
 //! Checks paths against the rights of a confined key, and shows the ancestors of its grants as bare directories.
 
-use std::cmp::Reverse;
-
 use gabion_protocol::access::{Reach, Right, Rights};
 use gabion_protocol::keys::guest_home;
 use gabion_protocol::messages::master::Entry;
 use gabion_protocol::path::FsPath;
 
 use super::granted_directories;
-use crate::history::lookup;
-use crate::store::key::{self, InodeKey, TrashPathKey, TrashRecord};
+use crate::store::key::TrashRecord;
 use crate::store::reply::Refusal;
 use crate::store::rows::{Rows, RowsError};
 
@@ -63,7 +60,7 @@ pub(crate) fn allows(rows: &dyn Rows, need: Need, path: &FsPath) -> bool {
 
 /// Returns whether the grants of the reader of `rows` say nothing about `removal`, whatever its path.
 ///
-/// That holds if it comes from another directory or is a file that had the granted path for a while. It also holds for a guest if a mirror has made
+/// That holds if it comes from another directory, which had the granted path for a while. It also holds for a guest if a mirror has made
 /// it, because the other site may have moved that entry away or deleted it permanently before it granted the path.
 pub(crate) fn hides(rows: &dyn Rows, removal: &TrashRecord) -> Result<bool, RowsError> {
     let Some(rights) = rows.rights() else {
@@ -71,21 +68,7 @@ pub(crate) fn hides(rows: &dyn Rows, removal: &TrashRecord) -> Result<bool, Rows
     };
     let is_mirrored = removal.origin.as_ref().is_some_and(|origin| origin.is_mirrored);
     Ok(is_mirrored && guest_home(&rights.key).is_some()
-        || granted_directories::was_foreign(rows, rights, &removal.path, removal.revision())?
-        || is_file_at_granted_path(rows, rights, removal)?)
-}
-
-/// Returns whether `removal` is no directory, and `rights` cover it only through a grant on its own path.
-fn is_file_at_granted_path(rows: &dyn Rows, rights: &Rights, removal: &TrashRecord) -> Result<bool, RowsError> {
-    let covering = rights.grants.iter().filter(|grant| grant.path.holds(&removal.path));
-    if !covering.map(|grant| &grant.path).eq([&removal.path]) || !lookup::is_upgraded(rows)? {
-        return Ok(false);
-    }
-    let (path, removed) = (removal.path.clone(), Reverse(removal.removed));
-    match key::get(rows, &TrashPathKey { path, removed })? {
-        Some(entry) => Ok(!key::require(rows, &InodeKey(entry.ino))?.is_directory()),
-        None => Ok(false),
-    }
+        || granted_directories::was_foreign(rows, rights, &removal.path, removal.revision())?)
 }
 
 /// Returns whether the reader of `rows` may read the entry of the trash that `removal` describes.

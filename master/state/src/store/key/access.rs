@@ -93,7 +93,7 @@ pub enum Binding {
     Bound {
         /// The inodes that the directory has had. A restore from a snapshot gives it another one.
         inodes: Vec<Ino>,
-        /// The first and the last revision of each period in which another directory has had the path, the oldest first. The last one
+        /// The first and the last revision of each period in which the directory was not at the path, the oldest first. The last one
         /// is `u64::MAX` while that lasts.
         displaced: Vec<(u64, u64)>,
     },
@@ -109,7 +109,7 @@ impl Binding {
         Self::Bound { inodes, displaced }
     }
 
-    /// Returns whether another directory had the path at `revision`.
+    /// Returns whether the directory was away from the path at `revision`.
     pub(crate) fn was_displaced(&self, revision: u64) -> bool {
         match self {
             Self::Awaited => false,

@@ -201,6 +201,23 @@ fn a_grant_does_not_show_a_file_that_had_its_path() {
 }
 
 #[test]
+fn a_grant_does_not_read_a_file_that_had_its_path_by_number() {
+    for removal in [discard("/t"), remove("/t/a", false)] {
+        let (mut machine, mut root) = cluster(Machine::with_access_control());
+        machine.change_keys(grant("ann", "/t/a", Right::Write));
+        root.run_all(&mut machine, [rename("/t/a", "/old", false)]);
+        root.put(&mut machine, "/t/a");
+        let file = machine.ino("/t/a");
+        root.run_all(&mut machine, [removal.clone()]);
+        root.put(&mut machine, "/t/other");
+        root.run_all(&mut machine, [rename("/old", "/t/a", false)]);
+        let check = |rows: &dyn Rows| read::rights::check_right(rows, file, &path("/"), Right::Read).is_ok();
+        assert!(reads(&machine, "ann", "/t/a"));
+        assert!(!machine.read_as("ann", check), "{removal:?}");
+    }
+}
+
+#[test]
 fn a_person_sees_no_strangers_trash_whichever_of_their_grant_and_their_consoles_is_narrower() {
     for (console, person) in [("/t/a", "/t"), ("/t", "/t/a"), ("/t/a", "/")] {
         let (mut machine, mut root) = cluster(Machine::with_access_control());

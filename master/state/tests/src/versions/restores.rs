@@ -619,3 +619,27 @@ fn a_grant_shows_nothing_that_an_earlier_directory_has_left() {
         world.machine.check();
     }
 }
+
+#[test]
+fn a_history_lacks_a_file_that_had_the_path_after_the_grant() {
+    let mut world = World::new();
+    world.reach(6);
+    world.put("/p/d/own", b"x").unwrap();
+    for change in [grant("guest", "/p/d", Right::Write), grant_history("/p/d")] {
+        world.machine.change_keys(change);
+    }
+    let snapshot = |world: &mut World, name: &str| {
+        let (path, name) = (path("/p"), name.to_owned());
+        world.run(ClientCommand::CreateSnapshot { path, name }).unwrap();
+    };
+    snapshot(&mut world, "before");
+    world.run(rename("/p/d", "/away", false)).unwrap();
+    world.put("/p/d", b"x").unwrap();
+    snapshot(&mut world, "during");
+    world.run(remove("/p/d", false)).unwrap();
+    world.run(rename("/away", "/p/d", false)).unwrap();
+    snapshot(&mut world, "after");
+    let places = ["before/d/own", "during/d", "after/d/own"];
+    let found = places.map(|at| world.guest_reads(&path(&format!("/p/.snapshot/{at}"))));
+    assert_eq!(found, [true, false, true]);
+}
