@@ -40,16 +40,13 @@ impl Granted {
     /// Reads all `files`, because an earlier mount may have had other variables, or a directory that is now read-only.
     fn read(mut files: Vec<PathBuf>) -> Self {
         let written = files.iter().find(|file| open_private(file).is_ok()).cloned();
-        let mut paths = BTreeSet::new();
-        files.retain(|file| {
-            let Ok(bytes) = std::fs::read(file) else {
-                return false;
-            };
-            let text = String::from_utf8_lossy(&bytes);
-            paths.extend(text.split('\0').filter_map(|path| FsPath::parse(path).ok()));
-            true
-        });
-        Self { paths, files, written }
+        files.retain(|file| file.is_file());
+        let paths = written.iter().flat_map(|file| paths_in(file)).collect();
+        let all = Vec::from_iter(files.iter().flat_map(|file| paths_in(file)));
+        let mut granted = Self { paths, files, written };
+        // The preferred file gets every path, because a reboot can remove another one, or the next mount may not look there.
+        granted.add(all);
+        granted
     }
 
     /// Remembers `paths`, and returns whether any of them is new.
@@ -66,6 +63,12 @@ impl Granted {
         }
         !text.is_empty()
     }
+}
+
+fn paths_in(file: &Path) -> Vec<FsPath> {
+    let bytes = std::fs::read(file).unwrap_or_default();
+    let text = String::from_utf8_lossy(&bytes);
+    text.split('\0').filter_map(|path| FsPath::parse(path).ok()).collect()
 }
 
 fn append(path: &Path, text: &str) -> io::Result<()> {
@@ -98,6 +101,7 @@ mod tests {
         assert!(Granted::read(vec![old.clone()]).add([path.clone()]));
         let later = Granted::read(vec![new.clone(), old.clone(), missing]);
         assert_eq!(later.paths, BTreeSet::from([path]));
-        assert_eq!(later.files, [new, old]);
+        assert_eq!(later.files, [new.clone(), old]);
+        assert_eq!(Granted::read(vec![new]).paths, later.paths);
     }
 }
