@@ -42,11 +42,22 @@ fn a_restored_source_is_writable_only_after_it_has_asked_the_other_site() {
 fn a_promoted_target_undoes_the_removals_in_a_versioned_tree() {
     let (source, target) = Site::pair(small().start(), small().start());
     source.operate("versions enable /projects");
-    for name in ["d/e/file", "replaced", "suspended"] {
+    for name in [
+        "d/e/file",
+        "gone/file",
+        "replaced",
+        "stays/e/file",
+        "stays/file",
+        "stays/renamed",
+        "suspended",
+    ] {
         source.put(name, b"first");
     }
     target.update(&source);
-    source.operate("rm -r /projects/d /projects/replaced");
+    let before = gabion_protocol::text::exact_time(gabion_protocol::process::wall_ms());
+    source.operate("mv /projects/stays/renamed /projects/stays/moved");
+    source.operate("mv /projects/gone /projects/went");
+    source.operate("rm -r /projects/d /projects/went /projects/replaced /projects/stays/e /projects/stays/file");
     source.put("replaced", b"second");
     source.put("replaced", b"third");
     source.operate("versions suspend /projects");
@@ -56,13 +67,19 @@ fn a_promoted_target_undoes_the_removals_in_a_versioned_tree() {
     target.update(&source);
     target.gabion("mirror promote projects --apply").run().ok();
 
-    target.operate("trash restore -r /projects/d");
-    assert_eq!(target.read("d/e/file"), b"first");
     target.operate("trash restore /projects/suspended");
     assert_eq!(target.read("suspended"), b"second");
-    // The target does not know how the second version has ended, so it must not offer the first.
-    assert_eq!(
-        target.gabion("trash restore --force /projects/replaced").run().code(),
-        3
-    );
+    target.operate("versions enable /projects");
+    for top in ["d", "gone", "stays"] {
+        target.operate(&format!("trash restore -r /projects/{top}"));
+    }
+    // As in a tree without versions, each file comes back as the target has had it.
+    target.operate("trash restore --force /projects/replaced");
+    for name in ["d/e/file", "gone/file", "replaced", "stays/e/file", "stays/file"] {
+        assert_eq!(target.read(name), b"first", "{name}");
+    }
+    // A rename is no removal, so nothing is left to restore.
+    let again = ["trash", "restore", "-r", "/projects/stays", "--at", before.as_str()];
+    assert_eq!(target.cluster.operator().args(again).run().code(), 3);
+    assert_eq!(target.cluster.names("/projects/stays"), ["e", "file", "moved"]);
 }

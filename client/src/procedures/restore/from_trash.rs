@@ -117,8 +117,7 @@ impl Comparison<'_> {
         {
             removals.push(within);
         }
-        let versions = Box::pin(self.lost_versions(which, &removals)).await?;
-        removals.extend(versions);
+        removals.extend(Box::pin(self.lost_versions(which)).await?);
         let total = removals.len();
         self.replaces = if self.options.force {
             Replaces::Everything

@@ -10,7 +10,7 @@ use gabion_protocol::access::Reach;
 use gabion_protocol::access::hidden::VERSION_LOSS;
 use gabion_protocol::ids::StateTime;
 use gabion_protocol::messages::decode;
-use gabion_protocol::messages::master::{HistoryPart, Lead, TrashCause, TrashId, TrashOrigin};
+use gabion_protocol::messages::master::{HistoryPart, Lead, TrashId, TrashOrigin};
 
 use super::Removals;
 use super::comparison::{Comparison, Old, above, all, is_old, known, rebase, special};
@@ -48,8 +48,7 @@ fn number(version: &Metadata) -> u64 {
 
 /// Returns the entry that the trash would have for an old `version` of `path`, if any.
 ///
-/// Earlier releases recorded no cause, and mirrors copy none. Such a version has no origin. It counts as removed if the `next` one is a
-/// delete marker, although a rename leaves one too.
+/// Earlier releases recorded no cause, so their version has no origin. It counts as removed if the `next` one is a delete marker.
 fn as_entry(path: &FsPath, version: &Metadata, next: Option<&Metadata>) -> Option<TrashEntry> {
     if !is_old(version) || is_marker(version) {
         return None;
@@ -102,24 +101,6 @@ impl Lost {
         self.versions[..self.index]
             .iter()
             .any(|later| is_old(later) && !is_marker(later) && later.attribute(VERSION_LOSS).is_none())
-    }
-
-    /// Makes a version without an origin part of the mirror's round that has removed both it and its `directory`.
-    fn join_round(&mut self, directory: &TrashEntry) {
-        if let Some(round) = &directory.origin
-            && round.is_mirrored
-            && self.entry.origin.is_none()
-            && (round.revision..=directory.id.removed).contains(&self.entry.id.removed)
-        {
-            self.entry.removed_ms = directory.removed_ms;
-            self.entry.origin = Some(TrashOrigin {
-                directory: directory.id.ino,
-                cause: TrashCause::Removed,
-                original: None,
-                directory_modified: None,
-                ..round.clone()
-            });
-        }
     }
 
     /// Returns what it shares with the other names that its file has lost in the same operation.
@@ -179,8 +160,8 @@ impl Comparison<'_> {
         Ok(removals.into_iter().max_by_key(order))
     }
 
-    /// Returns the versions that the source has lost, as far as `which` can choose them. It has lost the `trashed` entries too.
-    pub(super) async fn lost_versions(&mut self, which: Removals, trashed: &[Removal]) -> Result<Vec<Removal>, Error> {
+    /// Returns the versions that the source has lost, as far as `which` can choose them.
+    pub(super) async fn lost_versions(&mut self, which: Removals) -> Result<Vec<Removal>, Error> {
         let (mut places, mut found) = (self.places().await?, Vec::<Lost>::new());
         if places.iter().all(|place| place.former.is_some()) {
             for root in self.versioned_below().await? {
@@ -190,18 +171,6 @@ impl Comparison<'_> {
         }
         for place in &places {
             found.extend(self.lost_from(place, true, None).await?);
-        }
-        let mut directories = BTreeMap::<FsPath, Vec<&TrashEntry>>::new();
-        for (entry, _) in trashed {
-            if entry.entry.is_directory() && !matches!(which, Removals::Since(_)) {
-                directories.entry(entry.path.clone()).or_default().push(entry);
-            }
-        }
-        for lost in &mut found {
-            let parent = lost.entry.path.parent_and_name().map(|(parent, _)| parent);
-            for directory in parent.and_then(|parent| directories.get(&parent)).into_iter().flatten() {
-                lost.join_round(directory);
-            }
         }
         // Without an origin, only its time can choose a version.
         found.retain(|Lost { entry, .. }| match which {

@@ -123,7 +123,7 @@ impl Slot {
     }
 
     /// Returns the path relative to the versioned directory.
-    fn key(&self) -> &str {
+    pub(crate) fn key(&self) -> &str {
         self.path.as_str().get(self.root_bytes + 1..).unwrap_or_default()
     }
 

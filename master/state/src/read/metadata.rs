@@ -78,11 +78,15 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
     entry.modified_ms = stat.modified.ms();
     let stored = history::get(rows, &AttributesKey(ino), at)?.unwrap_or_default();
     let mut stored = inodes::without_secrets(rows, ino, stored)?;
-    if let Some(last) = inode.last_place()
-        && let Some((archived_ms, _)) = &last.archived
-        && inode.stored_version().is_some_and(|version| !version.is_marker)
+    // Only feature level 6 records when an inode has got its place.
+    if inode.placed.is_some()
+        && inode
+            .stored_version()
+            .is_some_and(|version| version.is_old && !version.is_marker)
     {
-        let loss = last.loss.as_deref().map(|origin| (*archived_ms, origin));
+        let loss = inode
+            .last_place()
+            .and_then(|last| Some((last.archived.as_ref()?.0, last.loss.as_deref()?)));
         stored.extended.insert(VERSION_LOSS.to_owned(), encode(&loss));
     }
     if let Some((file, names)) = inode.trail.as_ref().and_then(|trail| trail.copied) {

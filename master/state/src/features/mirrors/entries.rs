@@ -15,11 +15,11 @@ use gabion_protocol::path::FsPath;
 
 use super::kept::{self, Kept};
 use super::retained::Start;
-use super::{nodes, outside_links};
+use super::{losses, nodes, outside_links};
 use crate::features::mirror_guard;
 use crate::features::versions::object_metadata::ObjectMetadata;
 use crate::files::uploads;
-use crate::history;
+use crate::history::{self, version_index};
 use crate::namespace::entries::join;
 use crate::namespace::totals::Weight;
 use crate::namespace::trash_rows::Departed;
@@ -105,7 +105,30 @@ impl Tree {
                 self.start.keep(tx, ino)?;
             }
         }
+        if let Some(ino) = ino
+            && tx.is_upgraded()
+            && version_index::contains_versioned(tx.rows(), self.root)?
+        {
+            self.record_losses(tx, path, ino)?;
+        }
         Ok(ino)
+    }
+
+    /// Records what `path` has lost, which now leads to `ino`. If that has become an old version, its former paths have lost it.
+    fn record_losses(&self, tx: &mut Tx<'_>, path: &FsPath, ino: Ino) -> Result<(), ApplyError> {
+        let whole = path.names().try_fold(self.path.clone(), |path, name| join(&path, name));
+        let mut paths = Vec::from_iter(whole.ok());
+        if tx.require(&InodeKey(ino))?.is_old_version()
+            && let Some(before) = history::get(tx.base(), &InodeKey(ino), Some(self.start.revision))?
+        {
+            for name in before.names() {
+                paths.extend(self.former_path(tx, name.clone())?.map(|(_, former)| former));
+            }
+        }
+        for path in paths {
+            losses::record(tx, &path, self.start.revision, self.began)?;
+        }
+        Ok(())
     }
 
     /// Removes the version number of a file that has lost its last versioned name. The source does not report that.

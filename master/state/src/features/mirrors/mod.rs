@@ -9,6 +9,7 @@
 //! | `nodes` | reads and sets the attributes that are copied |
 //! | `rounds` | begins, advances and ends a round |
 //! | `entries`, `content` | apply one step |
+//! | `losses` | records which versions a round has removed or replaced |
 //! | `pending` | keeps unfinished entries private, and raises numbers of replicas |
 //! | `outside_links` | separates the hard links that lead out of the directory |
 //! | `sharing` | gives a file the content that it has in a snapshot |
@@ -30,6 +31,7 @@ pub mod damage;
 pub mod ends;
 mod entries;
 mod kept;
+mod losses;
 mod nodes;
 mod outside_links;
 mod pending;

@@ -58,6 +58,53 @@ fn the_trash_of_a_target_gets_each_hard_link_that_a_round_removes() {
     target.machine.check();
 }
 
+#[test]
+fn the_versions_of_a_target_record_what_a_round_removes_or_replaces() {
+    use gabion_protocol::access::hidden::VERSION_LOSS;
+    use gabion_protocol::messages::decode;
+    use gabion_protocol::messages::master::{TrashOrigin, VersionChange, VersionId};
+
+    // A round visits the directory before or after the archive.
+    for top in ["/m/+d", "/m/d"] {
+        let (mut source, mut target) = pair_at(6);
+        source.change_versions("/m", VersionChange::Enable);
+        source.edit_at(top, create_directory()).unwrap();
+        let at = |name: &str| format!("{top}/{name}");
+        let expected = [
+            ("removed", Some(Removed)),
+            ("replaced", Some(Replaced)),
+            ("renamed", None),
+            ("renamed-and-removed", Some(Removed)),
+        ];
+        let mut ids = Vec::new();
+        for (name, _) in expected {
+            put(&mut source, &at(name), b"content");
+            let inode = key::require(&source.machine.rows, &InodeKey(source.inode_at(&at(name)))).unwrap();
+            ids.push(VersionId::Number(inode.version().unwrap().number));
+        }
+        target.follow(&mut source);
+        source.run(rename(&at("renamed"), &at("other"), false)).unwrap();
+        source
+            .run(rename(&at("renamed-and-removed"), &at("last"), false))
+            .unwrap();
+        for name in ["removed", "replaced", "last"] {
+            source.run(remove(&at(name), false)).unwrap();
+        }
+        put(&mut source, &at("replaced"), b"new");
+        target.follow(&mut source);
+        let filter = AttributeFilter::Named(vec![VERSION_LOSS.to_owned()]);
+        for ((name, cause), id) in expected.into_iter().zip(ids) {
+            let (_, found) = read::versions::find(&target.machine.rows, &path(&at(name)), Some(id), &filter).unwrap();
+            let loss: Option<(i64, TrashOrigin)> = decode(found.attribute(VERSION_LOSS).unwrap()).unwrap();
+            assert_eq!(
+                loss.map(|(_, origin)| (origin.directory, origin.cause)),
+                cause.map(|cause| (target.inode_at(top), cause)),
+                "{top}/{name}"
+            );
+        }
+    }
+}
+
 /// Returns the paths and the lengths of the states that the trash has for `at`, under that path and its former ones.
 fn trashed_history(world: &World, at: &str) -> Vec<(String, u64)> {
     let page = |lead: Option<&gabion_protocol::messages::master::Lead>, part| {
