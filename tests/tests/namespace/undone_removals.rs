@@ -150,6 +150,24 @@ fn what_versions_keep_comes_back_too() {
 }
 
 #[test]
+fn a_rename_at_the_previous_level_is_no_removal() {
+    let cluster = Cluster::plan().masters(1).previous_level().start();
+    gabion(&cluster, "mkdir /v");
+    gabion(&cluster, "versions enable /v");
+    for name in ["leaves", "removed", "renamed"] {
+        put(&cluster, &format!("/v/d/{name}"), "equal");
+    }
+    let before = gabion_protocol::text::exact_time(gabion_protocol::process::wall_ms());
+    gabion(&cluster, "mv /v/d/leaves /v/outside");
+    gabion(&cluster, "mv /v/d/renamed /v/d/new");
+    gabion(&cluster, "rm /v/d/removed");
+    gabion_tests::released::finish_upgrade(&cluster);
+    gabion(&cluster, &format!("trash restore -r /v/d --at {before}"));
+    assert_eq!(cluster.names("/v/d"), ["new", "removed"]);
+    cluster.assert_clean();
+}
+
+#[test]
 fn a_path_inside_a_numbered_directory_is_merged_into_an_existing_one() {
     let cluster = Cluster::plan().masters(1).start();
     let mut numbers = Vec::new();

@@ -110,7 +110,7 @@ impl Lost {
         Some((file, self.version().generation, origin.operation))
     }
 
-    /// Returns whether `other` has appeared since the loss, and looks like a restored copy.
+    /// Returns whether `other` has appeared since the loss, and looks like a copy.
     fn resembles(&self, other: &Metadata) -> bool {
         let looks = |found: &Metadata| {
             (
@@ -177,11 +177,43 @@ impl Comparison<'_> {
             Removals::Since(at_ms) => entry.removed_ms >= at_ms,
             Removals::Last | Removals::With(_) | Removals::All => entry.origin.is_some(),
         });
+        let renamed = self.renamed_among(&found, &places).await?;
+        found.retain(|lost| !renamed.contains(&lost.entry.id.ino));
         // A restored version is still the state of that time, and what the restore has replaced is a later one.
         if self.options.force && matches!(which, Removals::Since(_)) {
             return Ok(Vec::from_iter(found.into_iter().filter_map(|lost| self.enlist(lost))));
         }
         self.without_restored(found, &places).await
+    }
+
+    /// Returns the versions without an origin among `found` that a rename has left behind. The same command has then made their file a
+    /// version of another path. That path can be anywhere in the versioned directory.
+    async fn renamed_among(&self, found: &[Lost], places: &[Place]) -> Result<BTreeSet<Ino>, Error> {
+        let (mut by_time, mut roots) = (BTreeMap::<i64, Vec<&Lost>>::new(), BTreeSet::new());
+        for lost in found {
+            if lost.entry.origin.is_none() {
+                by_time.entry(lost.entry.removed_ms).or_default().push(lost);
+                roots.insert(&lost.root);
+            }
+        }
+        let (mut listed, mut renamed) = (BTreeSet::new(), BTreeSet::new());
+        for place in places {
+            let (directory, _) = self.key_of(place);
+            let compare = |path: FsPath, versions: &[Metadata]| {
+                for other in versions {
+                    for lost in by_time.get(&existed_since_ms(other)).into_iter().flatten() {
+                        if lost.path != path && lost.resembles(other) {
+                            renamed.insert(lost.entry.id.ino);
+                        }
+                    }
+                }
+                Ok(())
+            };
+            if roots.contains(&place.root) && listed.insert(directory.clone()) {
+                known(self.each_key(&directory, "", compare).await)?;
+            }
+        }
+        Ok(renamed)
     }
 
     /// Returns the names of `chosen` files that an interrupted restore has brought back, so that the others are linked to those.
