@@ -126,7 +126,7 @@ impl Tree {
             }
         }
         for path in paths {
-            losses::record(tx, &path, self.start.revision, self.began)?;
+            losses::record(tx, &path, (self.start.revision, self.began), self.wall_ms)?;
         }
         Ok(())
     }

@@ -17,7 +17,12 @@ use crate::store::tx::Tx;
 /// A path in the archive stands for the one whose version it holds.
 ///
 /// The file, its copy and its successor arrive in any order, so each of those steps must call this. The last call decides.
-pub(super) fn record(tx: &mut Tx<'_>, path: &FsPath, start: Revision, began: u64) -> Result<(), RowsError> {
+pub(super) fn record(
+    tx: &mut Tx<'_>,
+    path: &FsPath,
+    (start, began): (Revision, u64),
+    wall_ms: i64,
+) -> Result<(), RowsError> {
     let slot = Slot::of(tx.rows(), path)?.map(|slot| slot.before_archiving().unwrap_or(slot));
     let Some(slot) = slot.filter(|slot| !is_temporary(&slot.path)) else {
         return Ok(());
@@ -60,7 +65,7 @@ pub(super) fn record(tx: &mut Tx<'_>, path: &FsPath, start: Revision, began: u64
         original: None,
         // The target has not seen the permissions under which the source has written the last content.
         closed: None,
-        archived: Some((tx.client_clocks().wall_ms, trail::author(tx))),
+        archived: Some((wall_ms, trail::author(tx))),
         loss: Some(Box::new(loss)),
         linked: Vec::new(),
     });
