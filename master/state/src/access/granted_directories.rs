@@ -25,7 +25,7 @@ use crate::store::tx::Tx;
 /// The most inodes that a binding remembers **[format]**. Each restore from a snapshot adds one.
 const INODES_MAX: usize = 16;
 /// The most periods without its directory that a binding tells apart **[format]**. The oldest ones are joined.
-const PERIODS_MAX: usize = 16;
+const PERIODS_MAX: usize = 1024;
 
 /// Returns the directory that a grant on `path` would cover now.
 pub(crate) fn present(rows: &dyn Rows, path: &FsPath) -> Result<Option<Ino>, RowsError> {

@@ -201,6 +201,18 @@ fn a_grant_does_not_show_a_file_that_had_its_path() {
 }
 
 #[test]
+fn a_key_keeps_its_trash_while_its_directory_comes_and_goes() {
+    let (mut machine, mut root) = cluster(Machine::with_access_control());
+    machine.change_keys(grant("ann", "/t/a", Right::Write));
+    root.run_all(&mut machine, [discard("/t/a/f")]);
+    for _ in 0..40 {
+        root.run_all(&mut machine, [rename("/t/a", "/old", false)]);
+        root.run_all(&mut machine, [rename("/old", "/t/a", false)]);
+    }
+    assert_eq!(trash(&machine, "ann"), ["/t/a/f"]);
+}
+
+#[test]
 fn a_grant_does_not_read_a_file_that_had_its_path_by_number() {
     for removal in [discard("/t"), remove("/t/a", false)] {
         let (mut machine, mut root) = cluster(Machine::with_access_control());
