@@ -10,14 +10,12 @@ use gabion_client::{
     AttributeFilter, ChangeOptions, Channel, ChannelOptions, Client, Error, ErrorCode, FileReader, FsPath, Ino, Leases,
     Metadata, MetadataPage, Precondition, Requirement, for_actors,
 };
-use gabion_protocol::access::Reach;
 use gabion_protocol::limits::{CHUNK_BYTES_DEFAULT, PACKET_BYTES};
 use gabion_protocol::locks::LockScope;
-use gabion_protocol::messages::master::{Actor, Edit, EditAction, Mutated, Mutation};
+use gabion_protocol::messages::master::{Actor, Computed, Edit, EditAction, Mutated, Mutation};
 use gabion_protocol::output::note;
 use gabion_protocol::permissions::{AskedMode, NewMode};
 use gabion_protocol::process::write_time_us;
-use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::cache::files_ahead::FilesAhead;
@@ -28,7 +26,6 @@ use crate::cache::recent_content::RecentContent;
 use crate::file::space::Space;
 use crate::filesystem::whiteout;
 use crate::kernel::notices::Kernel;
-use crate::lifecycle::granted::Granted;
 use crate::lifecycle::journal::Journal;
 use crate::lifecycle::journal::format::Origin;
 use crate::lifecycle::mount_table::NestedMounts;
@@ -87,10 +84,6 @@ pub(crate) struct Context {
     pub(crate) writer: Client,
     /// The mounted directory, as it was named.
     pub(crate) directory: FsPath,
-    /// The directories that the key has been granted at some time.
-    pub(crate) granted: Mutex<Granted>,
-    /// Whether the mount began above the key's grants, so that a new grant can add directories to it.
-    pub(crate) is_above_grants: bool,
     pub(crate) is_read_only: bool,
     /// Whether removals ask for the trash. The masters decide each time whether the cluster has one.
     pub(crate) uses_trash: bool,
@@ -171,9 +164,6 @@ impl Context {
             Some(origin) => origin.negotiated.has_acls(),
             None => options.acl,
         };
-        let rights = client.rights().await?.rights;
-        let mut granted = Granted::load(options);
-        granted.add(rights.grants.iter().map(|grant| grant.path.clone()));
         let journal = Arc::new(Journal::default());
         let writer = client.sibling();
         let channel = Arc::new(client.channel(ChannelOptions {
@@ -196,8 +186,6 @@ impl Context {
             write_back,
             writer,
             directory: directory.clone(),
-            is_above_grants: rights.reach(directory.as_str()) == Reach::Ancestor,
-            granted: Mutex::new(granted),
             is_read_only,
             uses_trash: !options.bypass_trash,
             wait,
@@ -285,11 +273,12 @@ impl Context {
         }
     }
 
-    /// Returns at most `limit` entries of the directory at `place` after the name `after`. Fails as [`gabion_client::At::list`] does.
+    /// Returns at most `limit` entries of the directory at `place` after the name `after`. Fails as [`gabion_client::At::list`] does
+    /// with [`Computed::Complete`].
     pub(crate) async fn list(&self, place: &Place, after: Option<&str>, limit: u32) -> Result<MetadataPage, Error> {
         if place.is_in_snapshot() {
             // The kernel treats each entry like the answer to a lookup.
-            let filter = place.filter(AttributeFilter::for_stat());
+            let filter = place.filter(AttributeFilter::for_stat()).and(Computed::Complete);
             return self.client.at(place.base).list(&place.path, after, limit, filter).await;
         }
         match &self.write_back {

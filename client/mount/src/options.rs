@@ -42,8 +42,6 @@ pub struct MountOptions {
     pub acl: bool,
     /// Whether owners and groups are stored as numbers instead of names.
     pub numeric_ids: bool,
-    /// Whether a local file passes the key's grants on to later mounts, so that they notice a withdrawal too.
-    pub remember_grants: bool,
     /// Mount flags for the kernel.
     pub flags: Vec<KernelFlag>,
 }
@@ -68,7 +66,6 @@ impl MountOptions {
             gid: None,
             acl: true,
             numeric_ids: false,
-            remember_grants: true,
             flags: Vec::new(),
         }
     }

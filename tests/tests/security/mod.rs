@@ -105,6 +105,7 @@ fn two_teams(cluster: &Cluster) -> (User, User) {
     for grant in ["ann /teams/a --manage", "ann /shared --read", "bob /teams/b --manage"] {
         operate(cluster, &format!("admin key grant {grant} --apply"));
     }
+    operate(cluster, "admin key forget ann --apply");
     bob.may(cluster, "upload - /teams/b/secret");
     (ann, bob)
 }

@@ -1,8 +1,7 @@
 //! A mount with a confined or revoked key reports denials at once, and loses no write.
 
-use gabion_tests::mount::{Mount, has_kernel, is_possible, kernel_is_at_least};
+use gabion_tests::mount::{Mount, is_possible, kernel_is_at_least};
 use gabion_tests::{Cluster, DEADLINE, until};
-use rustix::process::Signal;
 
 use super::{User, operate, trail, two_teams};
 
@@ -112,9 +111,6 @@ fn a_directory_that_is_out_of_reach_does_not_look_empty() {
     ann.may_not(&cluster, "list /");
 }
 
-/// Keeps later mounts from learning of the grants that earlier ones have seen.
-const FORGET_GRANTS: &str = "rm $XDG_STATE_HOME/gabion-mount/*.grants";
-
 #[test]
 fn a_withdrawn_directory_does_not_look_removed() {
     if !is_possible(&["rsync"]) {
@@ -141,48 +137,28 @@ fn a_withdrawn_directory_does_not_look_removed() {
         });
         mount.run(&format!("ls ./{teams}a; [[ {directory} != / ]] || ls"));
         let later = self::mount(&cluster, &ann, &[directory]);
-        later.run(&format!("fails 'Permission denied' ls ./{teams}; {FORGET_GRANTS}"));
+        later.run(&format!("fails 'Permission denied' ls ./{teams}"));
+        operate(&cluster, "admin key forget ann --apply");
     }
     assert_eq!(mount(&cluster, &ann, &[]).run("ls teams").trim(), "a");
 }
 
 #[test]
-fn a_resumed_mount_remembers_a_withdrawn_directory() {
-    if !is_possible(&[]) || !has_kernel((6, 9)) {
+fn the_snapshots_of_a_withdrawn_parent_do_not_look_removed() {
+    if !is_possible(&[]) {
         return;
     }
     let cluster = Cluster::plan().masters(1).start();
     let (ann, _) = two_teams(&cluster);
-    for (name, is_late) in [("early", false), ("late", true)] {
-        let (socket, log) = (cluster.path().join(name), cluster.path().join(format!("{name}.log")));
-        let keep = cluster.gabion().args(["mount", "--foreground", "--wait=10m", "--log"]);
-        let _keeper = keep.arg(&log).arg(format!("--keep={}", socket.display())).start();
-        let keeper = format!("--keeper={}", socket.display());
-        let arguments = ["--key-file", ann.0.key_file.to_str().unwrap(), keeper.as_str()];
-        let early_mount = is_late.then(|| Mount::start(&cluster, &arguments));
-        operate(&cluster, "admin key grant ann /teams/b --read --apply");
-        let mut mount = early_mount.unwrap_or_else(|| Mount::start(&cluster, &arguments));
-        until("the keeper has the mount", DEADLINE, || {
-            std::fs::read_to_string(&log).ok()?.find("keeping a mount")
-        });
-        until("the mount shows the directory", DEADLINE, || {
-            (mount.shell("ls teams/b").run().code() == 0).then_some(())
-        });
-        operate(&cluster, "admin key withdraw ann /teams/b --apply");
-        until("the mount has noticed the withdrawal", DEADLINE, || {
-            (mount.shell("ls teams").run().code() != 0).then_some(())
-        });
-        for crashes in [is_late, !is_late] {
-            mount.run(FORGET_GRANTS);
-            if crashes {
-                mount.signal(Signal::KILL);
-            }
-            let successor = mount.command(cluster.gabion(), &arguments).start();
-            mount.replace_process(successor).unwrap().wait();
-            mount.run("ls . teams/a; fails 'Permission denied' ls teams");
-        }
-        mount.run(FORGET_GRANTS);
-    }
+    operate(&cluster, "snapshot create /teams@monday");
+    operate(&cluster, "snapshot create /teams/a@own");
+    operate(&cluster, "admin key grant ann /teams/a --manage --history --apply");
+    let listing = |script: &str| mount(&cluster, &ann, &["/teams/a"]).run(script);
+    assert_eq!(listing("ls .snapshot"), "monday\nown\n");
+    operate(&cluster, "admin key withdraw ann /teams/a --history --apply");
+    listing("ls . .snapshot/own; fails 'Permission denied' ls .snapshot");
+    operate(&cluster, "admin key forget ann /teams/a --apply");
+    assert_eq!(listing("ls .snapshot"), "own\n");
 }
 
 #[test]

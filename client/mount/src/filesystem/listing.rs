@@ -4,8 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use gabion_client::{AttributeFilter, FsPath, Metadata, MetadataPage};
-use gabion_protocol::access::Reach;
+use gabion_client::{AttributeFilter, Metadata, MetadataPage};
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::permissions::READ;
 
@@ -158,13 +157,18 @@ impl Filesystem {
     ) -> Result<bool> {
         // An answer never spans two pages, because the kernel may ask again for any part of it.
         loop {
-            let Page { found: page, asked, .. } = self.page_after(at, listing, after.as_deref()).await?;
+            let &Page {
+                found: ref page,
+                asked,
+                lacks_names,
+                ..
+            } = self.page_after(at, listing, after.as_deref()).await?;
             let start = page
                 .entries
                 .partition_point(|found| Some(&found.entry.name) <= after.as_ref());
             let mut is_answered = false;
             for metadata in &page.entries[start..] {
-                let Some(found) = self.listed(at, metadata, *asked).await? else {
+                let Some(found) = self.listed(at, metadata, asked).await? else {
                     continue;
                 };
                 if !add(&metadata.entry.name, &found) {
@@ -179,56 +183,14 @@ impl Filesystem {
             }
             after = page.continuation();
             if after.is_none() {
-                return if listing.is_partial {
-                    Err(Errno::ENOSPC)
-                } else {
-                    self.require_former_grants(at.0).await.map(|()| false)
+                // `rsync --delete` and backup programs would take the missing names for removed.
+                return match (listing.is_partial, lacks_names) {
+                    (true, _) => Err(Errno::ENOSPC),
+                    (false, true) => Err(Errno::EACCES),
+                    (false, false) => Ok(false),
                 };
             }
         }
-    }
-
-    /// Fails if the listing of `directory` may lack names because the key has lost a grant. `rsync --delete`
-    /// and backup programs would take those for removed.
-    async fn require_former_grants(&self, directory: Node) -> Result<()> {
-        let own = match self.last_answer(directory) {
-            Some(own) => own,
-            None => self.stat(directory).await?,
-        };
-        let entry = &own.metadata.entry;
-        // The masters show the directories above a grant in this way.
-        let is_bare = (entry.mode, entry.length) == (0o555, 0);
-        // A new grant must be remembered before a program copies what it shows.
-        let may_be_new = self.context.is_above_grants && {
-            let (path, granted) = (self.context.probable_path(entry.ino), self.context.granted.lock());
-            path.is_none_or(|path| !granted.paths.iter().any(|known| known.holds(&path)))
-        };
-        if !is_bare && !may_be_new {
-            return Ok(());
-        }
-        let rights = self.context.client.rights().await.map_err(by_inode)?.rights;
-        let reach = |path: &FsPath| rights.reach(path.as_str());
-        let path = self.context.probable_path(entry.ino);
-        let is_missed = |lost: &FsPath| match &path {
-            Some(path) if reach(path) == Reach::Inside => false,
-            Some(path) if reach(path) == Reach::Ancestor && !lost.holds(path) => {
-                let name = lost.names().nth(path.names().count());
-                path.holds(lost) && name.is_some_and(|name| !rights.names_below(path).contains(name))
-            }
-            Some(_) | None => true,
-        };
-        let mut granted = self.context.granted.lock();
-        if granted.add(rights.grants.iter().map(|grant| grant.path.clone())) {
-            self.context.journal.record(|| Record::grants(&granted.paths));
-        }
-        let mut lost = granted
-            .paths
-            .iter()
-            .filter(|path| is_bare && reach(path) != Reach::Inside);
-        lost.find(|lost| is_missed(lost)).map_or(Ok(()), |lost| {
-            tracing::warn!(%lost, files = ?granted.files, "a listing ends with EACCES, because the key has lost a grant; to accept that, unmount and remove these files");
-            Err(Errno::EACCES)
-        })
     }
 
     /// Returns what to tell the kernel about an entry of a page that was asked for at `asked`, or `None` if its name is gone.
@@ -281,6 +243,7 @@ impl Filesystem {
             Some(page) => Ok(page),
             None => context.list(place, after, LIST_PAGE_MAX as u32).await.map_err(by_inode),
         };
+        let lacks_names = matches!(read, Err(Errno::EACCES));
         let found = match read {
             // The C library takes `ENOENT` for the end of the listing, so the directory looks empty.
             Err(Errno::ESTALE) if self.is_removed_directory(directory).await => return Err(Errno::ENOENT),
@@ -288,12 +251,34 @@ impl Filesystem {
                 listing.is_partial = true;
                 self.read_stored_page(place, after).await?
             }
+            Err(Errno::EACCES) => self.read_granted_page(place, after).await?,
             read => read?,
         };
         self.expect_reads(place, after.is_none(), &found);
         context.owners.learn(&found.entries).await;
         let after = after.map(str::to_owned);
-        Ok(listing.page.insert(Page { after, found, asked }))
+        Ok(listing.page.insert(Page {
+            after,
+            found,
+            asked,
+            lacks_names,
+        }))
+    }
+
+    /// Reads a page with the names that the key may still see.
+    async fn read_granted_page(&self, place: &Place, after: Option<&str>) -> Result<MetadataPage> {
+        let (names, filter) = (
+            self.context.client.at(place.base),
+            place.filter(AttributeFilter::for_stat()),
+        );
+        let page = names
+            .list(&place.path, after, LIST_PAGE_MAX as u32, filter)
+            .await
+            .map_err(by_inode)?;
+        tracing::warn!(
+            "a listing ends with EACCES, because the key has lost a grant; an operator can accept that with `gabion admin key forget`, or withdraw a suspended grant"
+        );
+        Ok(page)
     }
 
     /// Reads a page without the entries that another mount's stalled queue changes, so that users can remove the rest.

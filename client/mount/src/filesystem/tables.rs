@@ -54,6 +54,8 @@ pub(super) struct Page {
     pub(super) after: Option<String>,
     pub(super) found: MetadataPage,
     pub(super) asked: Instant,
+    /// Whether the key has lost a grant that may have shown more names.
+    pub(super) lacks_names: bool,
 }
 
 /// Things that the kernel names by a number.

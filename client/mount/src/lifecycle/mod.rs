@@ -1,7 +1,5 @@
 //! How a mount starts, restarts and ends.
 
-pub(crate) mod directories;
-pub(crate) mod granted;
 pub(crate) mod handover;
 pub(crate) mod journal;
 pub(crate) mod keeper;

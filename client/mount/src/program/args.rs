@@ -158,7 +158,6 @@ impl Arguments {
             gid: self.gid,
             acl: !self.no_acl,
             numeric_ids: self.numeric_ids,
-            remember_grants: true,
             flags: self.flags.clone(),
         })
     }

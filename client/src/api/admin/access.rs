@@ -100,6 +100,11 @@ impl Operator {
         let what = match &change {
             KeyChange::Grant { path, .. } => format!("cannot grant {path}"),
             KeyChange::Withdraw { path, .. } => format!("cannot withdraw {path}"),
+            KeyChange::Forget { .. } if !self.is_upgraded().await? => {
+                let message = "cannot forget the lost grants: the masters remember none until the upgrade is finished";
+                return Err(Error::new(ErrorCode::WrongVersion, message));
+            }
+            KeyChange::Forget { .. } => "cannot forget the lost grants".to_owned(),
             KeyChange::Default(_) => "cannot set the default access".to_owned(),
             KeyChange::Revoke(key) => format!("cannot revoke {key}"),
             KeyChange::RevokePerson(name) => {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::messages::master::{
-    AttributeFilter, Metadata, MetadataPage, MetadataQuery, MetadataRead, Query, QueryFields, Response,
+    AttributeFilter, Computed, Metadata, MetadataPage, MetadataQuery, MetadataRead, Query, QueryFields, Response,
 };
 use gabion_protocol::{ErrorCode, FsPath, Ino, WireError};
 
@@ -102,10 +102,14 @@ impl Leases {
 
     /// Asks the leader, and keeps the part of the answer that it has leased.
     async fn ask(&self, base: Ino, path: &FsPath, read: MetadataRead) -> Result<MetadataPage, WireError> {
+        let filter = match read {
+            MetadataRead::List { .. } => AttributeFilter::for_stat().and(Computed::Complete),
+            _ => AttributeFilter::for_stat(),
+        };
         let query = MetadataQuery {
             base,
             path: path.clone(),
-            filter: AttributeFilter::for_stat(),
+            filter,
             no_symlinks: false,
             read,
         };

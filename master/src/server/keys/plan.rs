@@ -40,6 +40,7 @@ pub(super) fn event_text(change: &KeyChange) -> String {
     let text = match change {
         KeyChange::Grant { names, right, path } => format!("granted {} {right} access to {path}", shortly(names)),
         KeyChange::Withdraw { names, path } => format!("withdrew the grant of {} on {path}", shortly(names)),
+        KeyChange::Forget { names, path } => format!("forgot the lost grants of {} on {path}", shortly(names)),
         KeyChange::Default(DefaultAccess::Full) => "gave full access to client keys without grants".to_owned(),
         KeyChange::Default(DefaultAccess::None) => "removed all access from client keys without grants".to_owned(),
         KeyChange::Revoke(key) => format!("revoked the key for {key}"),
@@ -99,13 +100,25 @@ pub(super) fn describe(rows: &dyn Rows, by: &Identity, change: &KeyChange) -> Re
                     None => format!("{name} loses the grant on {path}"),
                 });
             }
+            KeyChange::Forget { .. } => plan.changes.extend(old.lost.difference(&new.lost).map(|path| {
+                format!("backup programs on the mounts of {name} may remove their copies of what it has lost in {path}")
+            })),
             KeyChange::Revoke(_) | KeyChange::RevokePerson(_) if is_change => {
                 plan.changes
                     .push(format!("the key for {holder} stops working permanently"));
             }
             _ => {}
         }
-        if guest_home(name).is_some() && is_change && !matches!(change, KeyChange::Grant { .. }) {
+        if !new.lost.is_subset(&old.lost) {
+            plan.warnings.push(format!(
+                "mounts cannot finish listing above what {name} loses, so that backups keep their copies; \
+                 to end that, run `gabion admin key forget {name} --apply`"
+            ));
+        }
+        if guest_home(name).is_some()
+            && is_change
+            && !matches!(change, KeyChange::Grant { .. } | KeyChange::Forget { .. })
+        {
             plan.warnings.push(format!("a failback repeats this at the site of {name}, and also withdraws a wider grant that this one comes from"));
         }
         if let KeyChange::Withdraw { path, .. } = change

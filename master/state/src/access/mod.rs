@@ -13,6 +13,7 @@
 //! |---|---|
 //! | [`keys`] | the grants and revocations of keys |
 //! | `granted_directories` | suspends a grant while its directory is not at the granted path |
+//! | `lost_grants` | which listings lack what a key could once see |
 //! | [`delegates`] | the people whom a key signs in |
 //! | [`owners`] | whom a credential belongs to, and whether it still works |
 //! | [`people`] | all that a person has |
@@ -37,6 +38,7 @@ pub(crate) mod guest_grants;
 pub(super) mod holdings;
 pub(super) mod inodes;
 pub mod keys;
+pub(crate) mod lost_grants;
 pub mod owners;
 pub(super) mod past;
 pub mod paths;

@@ -338,6 +338,7 @@ impl Command {
             Self::ChangeKeys { change, .. } => match change {
                 KeyChange::Grant { path, .. } => format!("cannot grant access to {path}"),
                 KeyChange::Withdraw { path, .. } => format!("cannot withdraw access to {path}"),
+                KeyChange::Forget { .. } => "cannot forget the lost grants".to_owned(),
                 KeyChange::Default(_) => "cannot change the default for client keys".to_owned(),
                 KeyChange::Revoke(key) => format!("cannot revoke the key for {key}"),
                 KeyChange::RevokePerson(name) => format!("cannot revoke {}", gabion_protocol::text::printable(name)),

@@ -31,7 +31,7 @@ impl Command {
             || matches!(
                 self,
                 Self::ChangeKeys {
-                    change: KeyChange::RevokePerson(_),
+                    change: KeyChange::RevokePerson(_) | KeyChange::Forget { .. },
                     ..
                 }
             )

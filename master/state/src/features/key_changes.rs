@@ -8,9 +8,9 @@ use gabion_protocol::keys::{
     Delegate, Identity, Role, guest_home, is_key_name, is_person_name, split_delegate, split_guest,
 };
 use gabion_protocol::limits::{GRANT_PATH_BYTES_MAX, GRANTS_MAX, KEYS_PER_CHANGE_MAX};
-use gabion_protocol::messages::master::KeyChange;
+use gabion_protocol::messages::master::{DefaultAccess, KeyChange};
 
-use crate::access::{granted_directories, guest_grants, keys, owners, people};
+use crate::access::{granted_directories, guest_grants, keys, lost_grants, owners, people};
 use crate::cluster::events::{self, HealthChange};
 use crate::features::locks::holders;
 use crate::history::lookup;
@@ -59,10 +59,15 @@ pub(crate) fn apply(tx: &mut Tx<'_>, by: &Identity, change: &KeyChange, event: &
         }
     }
     match change {
-        KeyChange::Default(default) => policy.default = *default,
+        KeyChange::Default(default) => {
+            if tx.is_upgraded() && (policy.default, *default) == (DefaultAccess::Full, DefaultAccess::None) {
+                lost_grants::close_cluster(tx)?;
+            }
+            policy.default = *default;
+        }
         KeyChange::RevokePerson(name) if is_person_name(name) => tx.put(&RevokedPersonKey(name.clone()), &KeyOnly),
         KeyChange::Grant { names, .. } => has_changed |= revoke_former_members(tx, names)?,
-        KeyChange::Withdraw { .. } | KeyChange::Revoke(_) | KeyChange::RevokePerson(_) => {}
+        KeyChange::Withdraw { .. } | KeyChange::Forget { .. } | KeyChange::Revoke(_) | KeyChange::RevokePerson(_) => {}
     }
     if !has_changed && policy == old_policy {
         return Ok(Outcome::Done);
@@ -115,7 +120,7 @@ pub fn effects(rows: &dyn Rows, by: &Identity, change: &KeyChange) -> Result<Vec
         return Err(Refusal::KeyRevoked { key: by.clone() }.into());
     }
     let mut holders: BTreeSet<Identity> = match change {
-        KeyChange::Grant { names, .. } | KeyChange::Withdraw { names, .. } => {
+        KeyChange::Grant { names, .. } | KeyChange::Withdraw { names, .. } | KeyChange::Forget { names, .. } => {
             at_most(names.len(), KEYS_PER_CHANGE_MAX)?;
             let role = Role::Client;
             names.iter().cloned().map(|id| Identity { role, id }).collect()
@@ -167,12 +172,17 @@ pub fn effects(rows: &dyn Rows, by: &Identity, change: &KeyChange) -> Result<Vec
         let decision = match change {
             KeyChange::Grant { path, right, .. } => Some((path, Some(*right))),
             KeyChange::Withdraw { path, .. } => Some((path, None)),
-            KeyChange::Revoke(_) | KeyChange::RevokePerson(_) | KeyChange::Default(_) => None,
+            KeyChange::Revoke(_) | KeyChange::RevokePerson(_) | KeyChange::Default(_) | KeyChange::Forget { .. } => {
+                None
+            }
         };
         let items = match decision.filter(|_| is_upgraded) {
             Some(decision) => guest_grants::limit_later_grants(rows, &holder.id, decision, &mut new)?,
             None => Vec::new(),
         };
+        if is_upgraded {
+            lost_grants::update(rows, &holder, &old, &mut new)?;
+        }
         Ok(KeyEffect {
             holder,
             old,
@@ -220,6 +230,7 @@ fn changed(
                 grants.retain(|grant| grant.path != *path && history_of(&grant.path).as_ref() != Some(path));
             }
         }
+        KeyChange::Forget { path, .. } => row.lost.retain(|lost| !path.holds(lost)),
         KeyChange::Revoke(_) | KeyChange::RevokePerson(_) => row.is_revoked = true,
         KeyChange::Default(_) => {}
     }

@@ -326,7 +326,7 @@ pub fn list(
     (limit, bytes_max): (u32, usize),
     filter: &AttributeFilter,
 ) -> Result<MetadataPage, ReadError> {
-    let (found, more) = children(rows, path, after, limit)?;
+    let (found, more) = children(rows, path, after, limit, filter.wants(Computed::Complete))?;
     let (mut entries, mut encoded) = (Vec::with_capacity(found.len()), Vec::new());
     for (name, place) in &found {
         let mut metadata = of_place(rows, name, place, filter)?;

@@ -24,8 +24,8 @@ use gabion_protocol::messages::master::{
 };
 use gabion_protocol::path::FsPath;
 
-use crate::access::inodes;
 use crate::access::paths::{self, Need};
+use crate::access::{inodes, lost_grants};
 use crate::history;
 use crate::history::lookup::extent_before;
 use crate::namespace::snapshot_search::Trace;
@@ -145,14 +145,31 @@ fn page_limit(asked: u32, most: usize) -> usize {
 /// Names with their inodes, and whether more follow.
 type Children = (Vec<(String, Place)>, bool);
 
-/// Returns the names and inodes of a page of [`metadata::list`].
-fn children(rows: &dyn Rows, path: &FsPath, after: Option<&str>, limit: u32) -> Result<Children, ReadError> {
+/// Returns the names and inodes of a page of [`metadata::list`]. A listing that `must_be_complete` hides nothing that the key has lost.
+fn children(
+    rows: &dyn Rows,
+    path: &FsPath,
+    after: Option<&str>,
+    limit: u32,
+    must_be_complete: bool,
+) -> Result<Children, ReadError> {
     let limit = page_limit(limit, LIST_PAGE_MAX);
     let (directory, at, inode) = match snapshots::resolve_visible(rows, path, FinalSymlink::Follow)? {
-        ResolvedEntry::Entry(place) if place.is_bare => return list_ancestor(rows, path, place.ino, after, limit),
+        ResolvedEntry::Entry(place) if place.is_bare => {
+            let path = symlinks::walk_visible(rows, path, FinalSymlink::Follow)?.0.path;
+            if must_be_complete {
+                lost_grants::require_all_names(rows, &path)?;
+            }
+            return list_ancestor(rows, &path, place.ino, after, limit);
+        }
         ResolvedEntry::Entry(place) if place.inode.is_directory() => (place.ino, place.at, place.inode),
         ResolvedEntry::Entry(_) => return Err(Refusal::NotDirectory { path: path.clone() }.into()),
-        ResolvedEntry::List { path, .. } => return Ok(list_snapshots(rows, &path, after, limit)?),
+        ResolvedEntry::List { path, .. } => {
+            if must_be_complete {
+                lost_grants::require_all_snapshots(rows, &path)?;
+            }
+            return Ok(list_snapshots(rows, &path, after, limit)?);
+        }
     };
     let prefix = DentryKey::prefix(directory);
     let from = after.map_or_else(|| prefix.clone(), |after| key::after(&DentryKey::new(directory, after)));
@@ -192,11 +209,7 @@ fn list_ancestor(
     if let Some(rights) = rows.rights().filter(|rights| rights.grants.is_empty()) {
         return Err(Need::READ.denial(rights, path).into());
     }
-    let path = symlinks::walk_visible(rows, path, FinalSymlink::Follow)?.0.path;
-    let names = rows
-        .rights()
-        .map(|rights| rights.names_below(&path))
-        .unwrap_or_default();
+    let names = rows.rights().map(|rights| rights.names_below(path)).unwrap_or_default();
     let mut entries = Vec::new();
     for name in names.into_iter().filter(|name| after.is_none_or(|after| *name > after)) {
         let Some(dentry) = key::get(rows, &DentryKey::new(ancestor, name))? else {

@@ -8,7 +8,7 @@ use crate::messages::master::{Age, AttributeFilter, Attributes, Computed, Direct
 use crate::messages::{decode, encode};
 
 /// The name of each field, in the order of the variants.
-const NAMES: [(Computed, &str); 15] = [
+const NAMES: [(Computed, &str); 16] = [
     (Computed::EntriesStamp, "\0entries"),
     (Computed::HoleBytes, "\0holes"),
     (Computed::Posix, "\0posix"),
@@ -24,6 +24,7 @@ const NAMES: [(Computed, &str); 15] = [
     (Computed::Symlinks, "\0symlinks"),
     (Computed::EntryOnly, "\0entry-only"),
     (Computed::S3Bucket, "\0s3-bucket"),
+    (Computed::Complete, "\0complete"),
 ];
 
 fn name_of(field: Computed) -> &'static str {
@@ -91,7 +92,7 @@ fn set_field(found: &mut Metadata, name: &str, value: &[u8]) -> Option<()> {
         Computed::DirectoryUse => found.directory_use = decode(value).ok()?,
         Computed::Settings => found.settings = decode(value).ok(),
         Computed::S3Bucket => found.s3_bucket = decode(value).ok(),
-        Computed::Ordinary | Computed::Symlinks | Computed::EntryOnly => return None,
+        Computed::Ordinary | Computed::Symlinks | Computed::EntryOnly | Computed::Complete => return None,
     }
     Some(())
 }

@@ -59,7 +59,7 @@ impl Mount {
         let (key, directory, (mounted, connection)) = (name.to_owned(), path(directory), watch::channel(None));
         let host = cluster::add_service(name, move || {
             let mut options = MountOptions::new(cluster::client_config(Role::Client, &key), directory.clone(), "/mnt");
-            (options.allow_other, options.numeric_ids, options.remember_grants) = (true, true, false);
+            (options.allow_other, options.numeric_ids) = (true, true);
             configure(&mut options);
             serve(options, mounted.clone())
         });

@@ -113,6 +113,10 @@ pub(crate) async fn run(context: &Context, command: Key) -> Result<(), Failure> 
             }
             (KeyChange::Withdraw { names, path }, withdraw.applying)
         }
+        Key::Forget(forget) => {
+            let (names, path) = (forget.names.0, forget.path);
+            (KeyChange::Forget { names, path }, forget.applying)
+        }
         Key::Default(default) => (KeyChange::Default(default.access.into()), default.applying),
         Key::Revoke(args) => return revoke(context, args).await,
         Key::Pin(pin) => {

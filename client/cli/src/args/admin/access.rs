@@ -32,6 +32,8 @@ Examples:
     Grant(KeyGrant),
     /// Withdraw a grant from client keys (dry run without --apply)
     Withdraw(KeyWithdraw),
+    /// Accept that client keys have lost grants (dry run without --apply)
+    Forget(KeyForget),
     /// Set the access of client keys that have never had a grant (dry run without --apply)
     Default(KeyDefault),
     /// Lower a client key's share of the leader, or cap its requests (dry run without --apply)
@@ -174,6 +176,25 @@ pub(crate) struct KeyWithdraw {
     /// Withdraw only the right that `grant --history` has added
     #[arg(long)]
     pub(crate) history: bool,
+    #[command(flatten)]
+    pub(crate) applying: Applying,
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Once a key has lost a grant, its mounts end the listing above that directory with an error, so that
+programs such as `rsync --delete` keep their copy. After this command, the directory looks removed.
+
+Examples:
+  # Accept the loss of one directory
+  gabion admin key forget ci /teams/a --apply")]
+pub(crate) struct KeyForget {
+    /// Names of the client keys, separated by commas
+    #[arg(value_name = "NAME,…", value_parser = key_names)]
+    pub(crate) names: KeyNames,
+    /// Accept only the losses at and below this path
+    #[arg(value_name = "PATH", value_parser = remote_path, default_value = "/")]
+    pub(crate) path: FsPath,
     #[command(flatten)]
     pub(crate) applying: Applying,
 }

@@ -13,7 +13,7 @@ use tokio::runtime::Runtime;
 use super::parking::Parking;
 use crate::filesystem::Filesystem;
 use crate::kernel::session::Session;
-use crate::lifecycle::journal::format::{Origin, Record, Saved};
+use crate::lifecycle::journal::format::{Origin, Saved};
 use crate::lifecycle::keeper::{Channel, Kept, Link};
 use crate::lifecycle::{journal, mount_table};
 use crate::options::MountOptions;
@@ -179,8 +179,6 @@ impl Succession {
             Some(inheritance) => runtime.block_on(inheritance.restore(filesystem, session))?,
             None => self.begin(filesystem, session)?,
         };
-        let context = &filesystem.context;
-        context.journal.record(|| Record::grants(&context.granted.lock().paths));
         Ok(Some(Parking {
             filesystem: Arc::clone(filesystem),
             gate: Arc::clone(&session.gate),
@@ -228,7 +226,6 @@ impl Inheritance {
         session.gate.doubt_changes_up_to(saved.last_doubtful_change);
         // From here on, an end of this process counts as a crash.
         context.journal.attach(&self.kept.journal, saved.clone())?;
-        context.granted.lock().add(saved.take_grants());
         if let Some(orphan) = filesystem.resume(saved, parked)? {
             context.locks.close_orphan(orphan).await;
         }

@@ -20,9 +20,6 @@ pub(crate) const REPORTED_LOSS: i32 = 1 << 29;
 /// Stands for the users in [`Record::Locked`] if the handle has only shared locks. Release 0.3.0 takes it for a user.
 pub(crate) const ONLY_SHARED: u32 = u32::MAX - 1;
 
-/// No directory has this handle. Its cursors are the paths of [`Record::grants`], which release 0.4.0 passes on unread.
-const GRANTS_HANDLE: u64 = 0;
-
 /// What stays the same for as long as the connection to the kernel lasts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Origin {
@@ -195,24 +192,7 @@ pub(crate) struct ParkedLock {
     pub(crate) is_closed: bool,
 }
 
-impl Record {
-    /// Returns the record of all directories that the mount has seen granted.
-    pub(crate) fn grants(paths: &BTreeSet<FsPath>) -> Self {
-        let listing = SavedListing {
-            cursors: (1..).zip(paths.iter().map(ToString::to_string)).collect(),
-            is_partial: false,
-        };
-        Self::Listed(GRANTS_HANDLE, 0, listing)
-    }
-}
-
 impl Saved {
-    /// Removes and returns the paths of the last [`Record::grants`].
-    pub(crate) fn take_grants(&mut self) -> Vec<FsPath> {
-        let paths = self.listings.remove(&GRANTS_HANDLE).unwrap_or_default().cursors;
-        paths.values().filter_map(|path| FsPath::parse(path).ok()).collect()
-    }
-
     pub(super) fn apply(&mut self, record: Record) {
         match record {
             Record::All(all) => *self = *all,

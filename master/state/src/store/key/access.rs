@@ -38,6 +38,9 @@ pub struct KeyRestriction {
     /// The paths of the grants whose directories are not there, from feature level 6 on.
     #[serde(skip)]
     pub suspended: BTreeSet<FsPath>,
+    /// The paths of the grants that it has lost, until an operator accepts that. From feature level 6 on.
+    #[serde(skip)]
+    pub lost: BTreeSet<FsPath>,
 }
 
 impl KeyRestriction {
@@ -50,19 +53,19 @@ impl KeyRestriction {
     }
 }
 
-/// Only a row with suspended grants has version 2.
+/// Only a row with suspended or lost grants has version 2.
 impl Value for KeyRestriction {
     fn encode(&self) -> Vec<u8> {
-        match self.suspended.is_empty() {
+        match self.suspended.is_empty() && self.lost.is_empty() {
             true => versioned(1, self),
-            false => versioned(2, &(self, &self.suspended)),
+            false => versioned(2, &(self, &self.suspended, &self.lost)),
         }
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, String> {
         match bytes.split_first() {
             Some((1, rest)) => decode_postcard(rest),
-            Some((2, rest)) => decode_postcard(rest).map(|(row, suspended)| Self { suspended, ..row }),
+            Some((2, rest)) => decode_postcard(rest).map(|(row, suspended, lost)| Self { suspended, lost, ..row }),
             _ => Err(unknown_version(bytes)),
         }
     }

@@ -29,6 +29,8 @@ mod hard_links;
 #[cfg(test)]
 mod key_changes;
 #[cfg(test)]
+mod lost_grants;
+#[cfg(test)]
 mod owners;
 #[cfg(test)]
 mod protection;

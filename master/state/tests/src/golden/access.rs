@@ -47,7 +47,7 @@ pub(super) fn all(golden: &mut Golden) {
         &KeyRestriction {
             is_revoked: false,
             grants,
-            suspended: [].into(),
+            ..KeyRestriction::default()
         },
     );
     let kind = ConnectionKind {
@@ -252,9 +252,10 @@ fn s3_keys_keep_their_bytes() {
 fn suspended_grants_and_their_directories_keep_their_bytes() {
     let suspended = KeyRestriction {
         suspended: [path("/a")].into(),
+        lost: [path("/b")].into(),
         ..KeyRestriction::default()
     };
-    assert_eq!(suspended.encode(), [2, 0, 0, 1, 2, b'/', b'a']);
+    assert_eq!(suspended.encode(), [2, 0, 0, 1, 2, b'/', b'a', 1, 2, b'/', b'b']);
     assert_eq!(GrantedPathKey::of(&path("/a")).encode(), [73, b'/', b'a', b'/']);
     let (inodes, displaced) = (vec![Ino(7)], vec![(8, 9)]);
     let bindings = [("a", Binding::Awaited), ("b", Binding::Bound { inodes, displaced })];

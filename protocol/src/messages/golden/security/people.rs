@@ -10,6 +10,8 @@ fn people_and_their_credentials() {
     let (role, name) = (Role::Client, || "a".to_owned());
     let owner = Identity { role, id: name() };
     assert_eq!(encode(&KeyChange::RevokePerson(name())), [4, 1, b'a']);
+    let (names, path) = (vec![name()], FsPath::root());
+    assert_eq!(encode(&KeyChange::Forget { names, path }), [5, 1, 1, b'a', 1, b'/']);
     assert_eq!(encode(&S3Owner::Person(owner.clone())), [0, 2, 1, b'a']);
     let joint = S3Owner::Joint {
         creator: owner.clone(),

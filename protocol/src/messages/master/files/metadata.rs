@@ -222,6 +222,8 @@ pub enum Computed {
     EntryOnly,
     /// The field `s3_bucket`.
     S3Bucket,
+    /// No field. A listing fails with [`crate::ErrorCode::WrongRole`] if it may lack names because the key has lost a grant.
+    Complete,
 }
 
 /// The extended attributes and the computed fields that an answer should have.

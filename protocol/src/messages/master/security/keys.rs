@@ -87,6 +87,13 @@ pub enum KeyChange {
     Revoke(Identity),
     /// Revokes the client key with this name, and each operator key and console user that the masters know by it.
     RevokePerson(String),
+    /// Accepts that client keys have lost the grants at and below a path. Until then, their mounts cannot finish listing what lies above.
+    Forget {
+        /// The names of the keys.
+        names: Vec<String>,
+        /// The path.
+        path: FsPath,
+    },
 }
 
 /// What a client key may do that has never been granted a directory **[format]**.

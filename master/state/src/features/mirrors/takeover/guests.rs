@@ -427,7 +427,7 @@ pub(super) fn apply_withdrawal(
     let new = KeyRestriction {
         is_revoked: is_revoked || old.is_revoked,
         grants: if left == grants { old.grants.clone() } else { Some(left) },
-        suspended: old.suspended.clone(),
+        ..old.clone()
     };
     if new == old {
         return Ok(());
