@@ -12,6 +12,7 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::keys::{Delegate, Identity, Role, guest_home, split_delegate};
 use gabion_protocol::path::FsPath;
 
+use super::gaps::Gaps;
 use super::guest_grants::is_decided_elsewhere;
 use super::{delegates, keys};
 use crate::history::lookup;
@@ -24,8 +25,6 @@ use crate::store::tx::Tx;
 
 /// The most inodes that a binding remembers **[format]**. Each restore from a snapshot adds one.
 const INODES_MAX: usize = 16;
-/// The most periods without its directory that a binding tells apart **[format]**. The oldest ones are joined.
-const PERIODS_MAX: usize = 1024;
 
 /// Returns the directory that a grant on `path` would cover now.
 pub(crate) fn present(rows: &dyn Rows, path: &FsPath) -> Result<Option<Ino>, RowsError> {
@@ -49,7 +48,7 @@ pub(crate) fn inodes(rows: &dyn Rows, path: &FsPath) -> Result<BTreeSet<Ino>, Ro
     let granted = key::get(rows, &GrantedPathKey::of(path))?.unwrap_or_default().0;
     let (directory, mut found) = (present(rows, path)?, BTreeSet::new());
     for binding in granted.values().filter(|binding| binding.admits(directory)) {
-        if let Binding::Bound { inodes, .. } = binding {
+        if let Binding::Bound { inodes } = binding {
             found.extend(inodes.iter().copied());
         }
     }
@@ -69,11 +68,12 @@ pub(crate) fn store(tx: &mut Tx<'_>, holder: &Identity, mut new: KeyRestriction)
         let (before, after) = (bound_paths(&old), bound_paths(&new));
         new.suspended.retain(|path| after.contains(path));
         for path in before.difference(&after) {
+            Gaps::of(path, &holder.id).forget(tx)?;
             bind(tx, path, holder, None)?;
         }
         for path in &after {
             if !before.contains(path) || old.suspended.contains(path) && !new.suspended.contains(path) {
-                let binding = new_binding(tx.rows(), path, &holder.id)?;
+                let binding = new_binding(tx, path, &holder.id)?;
                 bind(tx, path, holder, Some(binding))?;
             }
         }
@@ -88,25 +88,19 @@ pub(crate) fn store(tx: &mut Tx<'_>, holder: &Identity, mut new: KeyRestriction)
 
 /// Returns the binding for a grant on `path` that `holder` gets now. Whatever had that path earlier counts as another directory, except
 /// while a former grant of `holder` worked there. The grant of a history is the operator's consent to read all of that.
-fn new_binding(rows: &dyn Rows, path: &FsPath, holder: &str) -> Result<Binding, RowsError> {
-    let Some((directory, since)) = present_since(rows, path)? else {
-        return Ok(Binding::Awaited);
-    };
-    if history_of(path).is_some() {
-        return Ok(Binding::to(Some(directory)));
+fn new_binding(tx: &mut Tx<'_>, path: &FsPath, holder: &str) -> Result<Binding, RowsError> {
+    let (gaps, present) = (Gaps::of(path, holder), present_since(tx.rows(), path)?);
+    match present.filter(|_| history_of(path).is_none()) {
+        Some((_, since)) => {
+            let granted = tx.get(&GrantedPathKey::of(path))?.unwrap_or_default().0;
+            if !matches!(granted.get(holder), Some(Binding::Bound { .. })) {
+                gaps.open(tx, 0)?;
+            }
+            gaps.close(tx, since)?;
+        }
+        None => gaps.forget(tx)?,
     }
-    let mut granted = key::get(rows, &GrantedPathKey::of(path))?.unwrap_or_default().0;
-    let mut displaced = match granted.remove(holder) {
-        Some(Binding::Bound { displaced, .. }) => displaced,
-        _ => vec![(0, u64::MAX)],
-    };
-    if let Some((first, _)) = displaced.pop_if(|(_, last)| *last == u64::MAX)
-        && first < since
-    {
-        displaced.push((first, since));
-    }
-    let inodes = vec![directory];
-    Ok(Binding::Bound { inodes, displaced })
+    Ok(Binding::to(present.map(|(directory, _)| directory)))
 }
 
 fn bind(tx: &mut Tx<'_>, path: &FsPath, holder: &Identity, binding: Option<Binding>) -> Result<(), RowsError> {
@@ -124,7 +118,7 @@ fn bind(tx: &mut Tx<'_>, path: &FsPath, holder: &Identity, binding: Option<Bindi
 pub(crate) fn bound_inodes(rows: &dyn Rows, path: &FsPath, holder: &Identity) -> Result<Option<Vec<Ino>>, RowsError> {
     let mut granted = key::get(rows, &GrantedPathKey::of(path))?.unwrap_or_default().0;
     Ok(match granted.remove(&holder.id) {
-        Some(Binding::Bound { inodes, .. }) => Some(inodes),
+        Some(Binding::Bound { inodes }) => Some(inodes),
         _ => None,
     })
 }
@@ -132,8 +126,11 @@ pub(crate) fn bound_inodes(rows: &dyn Rows, path: &FsPath, holder: &Identity) ->
 /// Binds the grant that `holder` has just got on `path` to `inodes`, instead of what is there. A [`review`] must follow.
 pub(crate) fn rebind(tx: &mut Tx<'_>, path: &FsPath, holder: &Identity, inodes: Vec<Ino>) -> Result<(), RowsError> {
     let arrived = present_since(tx.rows(), path)?.map_or_else(|| tx.moment().0, |(_, since)| since);
-    let displaced = vec![(0, arrived)];
-    bind(tx, path, holder, Some(Binding::Bound { inodes, displaced }))
+    let gaps = Gaps::of(path, &holder.id);
+    gaps.forget(tx)?;
+    gaps.open(tx, 0)?;
+    gaps.close(tx, arrived)?;
+    bind(tx, path, holder, Some(Binding::Bound { inodes }))
 }
 
 /// Suspends the grants on the directories below `top`, because those are about to stand for the directories of another site.
@@ -143,7 +140,7 @@ pub(crate) fn suspend_below(tx: &mut Tx<'_>, top: &FsPath) -> Result<(), RowsErr
         let path = row.path()?;
         if history_of(&path).unwrap_or(path) != *top {
             for binding in granted.0.values_mut() {
-                if let Binding::Bound { inodes, .. } = binding {
+                if let Binding::Bound { inodes } = binding {
                     inodes.clear();
                 }
             }
@@ -157,8 +154,8 @@ pub(crate) fn suspend_below(tx: &mut Tx<'_>, top: &FsPath) -> Result<(), RowsErr
 pub(crate) fn bind_existing(tx: &mut Tx<'_>) -> Result<(), RowsError> {
     for (KeyRestrictionKey(holder), restriction) in key::scan_prefix(tx.rows(), KeyRestrictionKey::ALL, usize::MAX)? {
         for path in bound_paths(&restriction) {
-            let binding = Binding::bound(Vec::from_iter(present(tx.rows(), &path)?));
-            bind(tx, &path, &holder, Some(binding))?;
+            let inodes = Vec::from_iter(present(tx.rows(), &path)?);
+            bind(tx, &path, &holder, Some(Binding::Bound { inodes }))?;
         }
     }
     review(tx, &FsPath::root())
@@ -179,7 +176,7 @@ pub(crate) fn inherit(tx: &mut Tx<'_>, (former, heir): (Ino, Ino), place: Ino) -
             continue;
         };
         for binding in granted.0.values_mut() {
-            if let Binding::Bound { inodes, .. } = binding
+            if let Binding::Bound { inodes } = binding
                 && inodes.contains(&former)
             {
                 // The one that was restored is the most likely to be restored again.
@@ -202,11 +199,12 @@ pub(crate) fn withhold_restored(tx: &mut Tx<'_>, top: &FsPath) -> Result<(), Row
     }
     let prefix = GrantedPathKey::of(top).encode();
     for (row, mut granted) in key::scan_prefix::<GrantedPathKey>(tx.rows(), &prefix, usize::MAX)? {
-        let awaiting = Vec::from_iter(granted.0.values_mut().filter(|binding| **binding == Binding::Awaited));
-        if !awaiting.is_empty() && present(tx.rows(), &row.path()?)?.is_some() {
-            for binding in awaiting {
-                let (inodes, displaced) = (Vec::new(), vec![(0, u64::MAX)]);
-                *binding = Binding::Bound { inodes, displaced };
+        let is_awaited = |(_, binding): &(&String, &mut Binding)| **binding == Binding::Awaited;
+        let (path, awaiting) = (row.path()?, Vec::from_iter(granted.0.iter_mut().filter(is_awaited)));
+        if !awaiting.is_empty() && present(tx.rows(), &path)?.is_some() {
+            for (name, binding) in awaiting {
+                *binding = Binding::Bound { inodes: Vec::new() };
+                Gaps::of(&path, name).open(tx, 0)?;
             }
             tx.put(&row, &granted);
         }
@@ -248,15 +246,19 @@ pub(crate) fn review(tx: &mut Tx<'_>, top: &FsPath) -> Result<(), RowsError> {
         let path = row.path()?;
         let (directory, mut granted) = (present(tx.rows(), &path)?, old.clone());
         for (name, binding) in &mut granted.0 {
+            let gaps = Gaps::of(&path, name);
             if is_decided_elsewhere(tx.rows(), name, &path)? {
+                gaps.forget(tx)?;
                 *binding = Binding::to(directory);
             } else if *binding == Binding::Awaited {
-                *binding = new_binding(tx.rows(), &path, name)?;
+                *binding = new_binding(tx, &path, name)?;
             }
-            let is_suspended = !binding.admits(directory);
-            // What has just left an empty path is the granted directory itself.
-            let first = is_suspended.then(|| tx.moment().0 + u64::from(directory.is_none()));
-            note_displacement(binding, first, tx.moment().0);
+            let (is_suspended, now) = (!binding.admits(directory), tx.moment().0);
+            match is_suspended {
+                // An empty path counts too, because a file can take it unnoticed. What has just left it is the granted directory.
+                true => gaps.open(tx, now + u64::from(directory.is_none()))?,
+                false => gaps.close(tx, now)?,
+            }
             set_suspended(tx, name, &path, is_suspended)?;
         }
         if granted != old {
@@ -264,24 +266,6 @@ pub(crate) fn review(tx: &mut Tx<'_>, top: &FsPath) -> Result<(), RowsError> {
         }
     }
     Ok(())
-}
-
-/// Begins a period in which the directory of `binding` is away, at the revision `first`. Without that, it ends the period `now`.
-///
-/// A period counts even if the path seems empty, because a file can take it unnoticed.
-fn note_displacement(binding: &mut Binding, first: Option<u64>, now: u64) {
-    let Binding::Bound { displaced, .. } = binding else {
-        return;
-    };
-    match (displaced.last_mut().filter(|(_, last)| *last == u64::MAX), first) {
-        (Some((_, last)), None) => *last = now,
-        (None, Some(first)) => displaced.push((first, u64::MAX)),
-        (Some(_), Some(_)) | (None, None) => {}
-    }
-    if displaced.len() > PERIODS_MAX {
-        let (first, _) = displaced.remove(0);
-        displaced[0].0 = first;
-    }
 }
 
 /// Returns whether `rights` cover `path` only through grants whose paths belonged to other directories at `revision`.
@@ -299,7 +283,10 @@ pub(super) fn was_foreign(rows: &dyn Rows, rights: &Rights, path: &FsPath, revis
 }
 
 fn has_only_foreign_grants(rows: &dyn Rows, rights: &Rights, path: &FsPath, revision: u64) -> Result<bool, RowsError> {
-    let is_foreign = |binding: &Binding| *binding == Binding::Awaited || binding.was_displaced(revision);
+    let is_foreign = |binding: &Binding, gaps: &Gaps| match binding {
+        Binding::Awaited => Ok(true),
+        Binding::Bound { .. } => gaps.include(rows, revision),
+    };
     let mut is_covered = false;
     for grant in rights.grants.iter().filter(|grant| grant.path.holds(path)) {
         if !is_true_of_bindings(rows, rights, &grant.path, is_foreign)? {
@@ -315,15 +302,19 @@ pub(super) fn is_true_of_bindings(
     rows: &dyn Rows,
     rights: &Rights,
     path: &FsPath,
-    test: impl Fn(&Binding) -> bool,
+    test: impl Fn(&Binding, &Gaps) -> Result<bool, RowsError>,
 ) -> Result<bool, RowsError> {
     let granted = key::get(rows, &GrantedPathKey::of(path))?.unwrap_or_default().0;
-    if !granted.values().any(&test) {
-        return Ok(false);
+    let mut is_held = false;
+    for holder in with_groups(rows, &rights.key)? {
+        if let Some(binding) = granted.get(&holder.id) {
+            if !test(binding, &Gaps::of(path, &holder.id))? {
+                return Ok(false);
+            }
+            is_held = true;
+        }
     }
-    let holders = with_groups(rows, &rights.key)?;
-    let own = Vec::from_iter(holders.iter().filter_map(|holder| granted.get(&holder.id)));
-    Ok(!own.is_empty() && own.into_iter().all(test))
+    Ok(is_held)
 }
 
 /// Returns the holder of the client key `name`, and the groups whose grants it has.

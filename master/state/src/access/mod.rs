@@ -14,6 +14,7 @@
 //! | [`keys`] | the grants and revocations of keys |
 //! | `granted_directories` | suspends a grant while its directory is not at the granted path |
 //! | `lost_grants` | which listings lack what a key could once see |
+//! | `gaps` | the periods in which that directory was away |
 //! | [`delegates`] | the people whom a key signs in |
 //! | [`owners`] | whom a credential belongs to, and whether it still works |
 //! | [`people`] | all that a person has |
@@ -33,6 +34,7 @@
 //! its answers, including errors, do not depend on names, attributes or checksums that it may not read.
 
 pub mod delegates;
+mod gaps;
 pub(crate) mod granted_directories;
 pub(crate) mod guest_grants;
 pub(super) mod holdings;

@@ -9,10 +9,11 @@ use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
 use gabion_protocol::messages::master::VERSIONS_DIRECTORY;
 use gabion_protocol::path::FsPath;
 
+use super::gaps::Gaps;
 use super::{granted_directories, inodes};
 use crate::history::lookup;
 use crate::history::slot::Slot;
-use crate::store::key::{self, Binding, InodeKey, SnapshotKey};
+use crate::store::key::{self, InodeKey, SnapshotKey};
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::ApplyError;
 
@@ -73,23 +74,26 @@ fn reach_between_gaps(rows: &dyn Rows, path: &FsPath, present: &FsPath) -> Resul
 
 /// Returns whether the reader of `rows` has a history that includes what was at `path` at `revision`.
 pub(crate) fn covers(rows: &dyn Rows, path: &FsPath, revision: u64) -> Result<bool, RowsError> {
-    has_history(rows, path, |binding| binding.was_displaced(revision))
+    has_history(rows, path, |gaps| gaps.include(rows, revision))
 }
 
 /// Returns whether the reader of `rows` has the history of `path`, but not for all times.
 pub(crate) fn has_gaps(rows: &dyn Rows, path: &FsPath) -> Result<bool, RowsError> {
-    let has_gap = |binding: &Binding| matches!(binding, Binding::Bound { displaced, .. } if !displaced.is_empty());
-    Ok(reach_of_present(rows, path) == Reach::Inside && !has_history(rows, path, has_gap)?)
+    Ok(reach_of_present(rows, path) == Reach::Inside && !has_history(rows, path, |gaps| gaps.exist(rows))?)
 }
 
-/// Returns whether the reader of `rows` has the history of `path` through a binding that is not excluded.
-fn has_history(rows: &dyn Rows, path: &FsPath, is_excluded: impl Fn(&Binding) -> bool) -> Result<bool, RowsError> {
+/// Returns whether the reader of `rows` has the history of `path` through a grant that its gaps do not exclude.
+fn has_history(
+    rows: &dyn Rows,
+    path: &FsPath,
+    is_excluded: impl Fn(&Gaps) -> Result<bool, RowsError>,
+) -> Result<bool, RowsError> {
     let Some(rights) = rows.rights() else {
         return Ok(true);
     };
     for grant in &rights.grants {
         if history_of(&grant.path).is_some_and(|top| top.holds(path) && rights.allows(Right::Read, &top))
-            && !granted_directories::is_true_of_bindings(rows, rights, &grant.path, &is_excluded)?
+            && !granted_directories::is_true_of_bindings(rows, rights, &grant.path, |_, gaps| is_excluded(gaps))?
         {
             return Ok(true);
         }

@@ -9,9 +9,9 @@ use super::{Loaded, Report, is_upload};
 use crate::access::granted_directories;
 use crate::namespace::audit;
 use crate::store::key::{
-    AccessPolicyKey, AuditCounterKey, AuditKey, AuditTrailKey, Charge, ChargeKey, DentryKey, GrantedPathKey, Held,
-    Holdings, HoldingsKey, KeyRestrictionKey, OwnedLinkKey, PassingLinkKey, PublicLinkKey, ServerKey, ServerRootKey,
-    SessionKey, SessionOwnerKey, UpgradeKey,
+    AccessPolicyKey, AuditCounterKey, AuditKey, AuditTrailKey, Binding, Charge, ChargeKey, DentryKey, GapKey,
+    GrantedPathKey, Held, Holdings, HoldingsKey, KeyRestrictionKey, OwnedLinkKey, PassingLinkKey, PublicLinkKey,
+    ServerKey, ServerRootKey, SessionKey, SessionOwnerKey, UpgradeKey,
 };
 
 impl Loaded {
@@ -64,7 +64,8 @@ impl Loaded {
         }
     }
 
-    /// Checks that exactly the grants below the root are bound, and that those are suspended whose directories are not there.
+    /// Checks that exactly the grants below the root are bound, and that those are suspended and in a gap whose directories are
+    /// not there.
     fn check_bindings(&self, report: &mut Report) {
         let mut granted = BTreeMap::new();
         for (KeyRestrictionKey(holder), row) in self.all::<KeyRestrictionKey>().filter(|_| self.has(&UpgradeKey)) {
@@ -78,13 +79,32 @@ impl Loaded {
                 granted.insert(place, (present, row.suspended.contains(&path)));
             }
         }
+        let mut last_gaps = BTreeMap::new();
+        for (GapKey { grant, last }, gap) in self.all::<GapKey>() {
+            let previous = last_gaps.insert(grant, last.0);
+            if gap.first > last.0 || previous.is_some_and(|previous| previous > gap.first) {
+                report.find(format!(
+                    "the gap of a grant from revision {} is out of order",
+                    gap.first
+                ));
+            }
+        }
         for (GrantedPathKey(path), holders) in self.all() {
             for (name, binding) in holders.0 {
                 let found = granted.remove(&(path.clone(), name.clone()));
+                if binding != Binding::Awaited {
+                    let last = last_gaps.remove(&GapKey::grant_of(path.trim_end_matches('/'), &name));
+                    if found.is_some_and(|(_, is_suspended)| is_suspended != (last == Some(u64::MAX))) {
+                        report.find(format!("the grant of {name} on {path} does not match its gaps"));
+                    }
+                }
                 if found.is_none_or(|(present, is_suspended)| binding.admits(present) == is_suspended) {
                     report.find(format!("the grant of {name} on {path} does not match its directory"));
                 }
             }
+        }
+        if !last_gaps.is_empty() {
+            report.find("there are gaps that belong to no bound grant".to_owned());
         }
         for (path, name) in granted.into_keys() {
             report.find(format!("the grant of {name} on {path} is bound to no directory"));

@@ -10,7 +10,7 @@ use gabion_protocol::messages::master::{AuditEntry, DefaultAccess, KeyUse, Provi
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
 
-use super::{GrantedPathKey, Key as _, Value, corrupt, decode_postcard, unknown_version, versioned};
+use super::{GapKey, GrantedPathKey, Key as _, Value, corrupt, decode_postcard, unknown_version, versioned};
 use crate::store::rows::RowsError;
 
 /// The cluster's access policy. The row exists once an operator has confined or revoked a key, or changed the default.
@@ -96,38 +96,35 @@ pub enum Binding {
     Bound {
         /// The inodes that the directory has had. A restore from a snapshot gives it another one.
         inodes: Vec<Ino>,
-        /// The first and the last revision of each period in which the directory was not at the path, the oldest first. The last one
-        /// is `u64::MAX` while that lasts.
-        displaced: Vec<(u64, u64)>,
     },
 }
 
 impl Binding {
     pub(crate) fn to(directory: Option<Ino>) -> Self {
-        directory.map_or(Self::Awaited, |ino| Self::bound(vec![ino]))
-    }
-
-    pub(crate) fn bound(inodes: Vec<Ino>) -> Self {
-        let displaced = Vec::new();
-        Self::Bound { inodes, displaced }
-    }
-
-    /// Returns whether the directory was away from the path at `revision`.
-    pub(crate) fn was_displaced(&self, revision: u64) -> bool {
-        match self {
-            Self::Awaited => false,
-            Self::Bound { displaced, .. } => displaced
-                .iter()
-                .any(|&(first, last)| (first..=last).contains(&revision)),
-        }
+        directory.map_or(Self::Awaited, |ino| Self::Bound { inodes: vec![ino] })
     }
 
     /// Returns whether the grant works while `directory` is at its path.
     pub(crate) fn admits(&self, directory: Option<Ino>) -> bool {
         match self {
             Self::Awaited => directory.is_none(),
-            Self::Bound { inodes, .. } => directory.is_some_and(|ino| inodes.contains(&ino)),
+            Self::Bound { inodes } => directory.is_some_and(|ino| inodes.contains(&ino)),
         }
+    }
+}
+
+/// A period in which the directory of a [`Binding`] was not at the granted path.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Gap {
+    /// Its first revision.
+    pub first: u64,
+}
+
+impl GapKey {
+    /// Returns the first field for the grant that `holder` has on `path`.
+    #[must_use]
+    pub fn grant_of(path: &str, holder: &str) -> Vec<u8> {
+        format!("{path}\0{holder}").into_bytes()
     }
 }
 

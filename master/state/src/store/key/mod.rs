@@ -46,7 +46,7 @@ mod upload;
 mod versions;
 
 pub use access::{
-    AccessPolicy, AccountPin, AuditCounter, AuditTrail, Binding, Charge, FormerPath, GrantedPath, Held, Holdings,
+    AccessPolicy, AccountPin, AuditCounter, AuditTrail, Binding, Charge, FormerPath, Gap, GrantedPath, Held, Holdings,
     KeyRestriction, KeyUses, Membership, Overwrite, Overwrites, SessionOwner, StoredAudit, StoredTenure, Suspension,
 };
 pub use attributes::Attributes;

@@ -563,6 +563,14 @@ table! {
     /// The names that were revoked as a whole, and not only as one key.
     RevokedPerson = 82: RevokedPersonKey(String) => KeyOnly,
 
+    /// The periods in which granted directories were not at their paths.
+    Gap = 83: GapKey {
+        /// The granted path, a zero byte and the name of the holder.
+        grant: Vec<u8>,
+        /// The last revision of the period, or [`Revision::MAX`] while it lasts.
+        last: Revision,
+    } => Gap,
+
     /// The people and console users whose names have gone to another account.
     Tenure = 89: TenureKey(Identity) => StoredTenure,
 

@@ -205,11 +205,14 @@ fn a_key_keeps_its_trash_while_its_directory_comes_and_goes() {
     let (mut machine, mut root) = cluster(Machine::with_access_control());
     machine.change_keys(grant("ann", "/t/a", Right::Write));
     root.run_all(&mut machine, [discard("/t/a/f")]);
-    for _ in 0..40 {
+    for _ in 0..1100 {
         root.run_all(&mut machine, [rename("/t/a", "/old", false)]);
         root.run_all(&mut machine, [rename("/old", "/t/a", false)]);
     }
     assert_eq!(trash(&machine, "ann"), ["/t/a/f"]);
+    machine.check();
+    machine.change_keys(withdraw("ann", "/t/a"));
+    machine.check();
 }
 
 #[test]

@@ -257,10 +257,13 @@ fn suspended_grants_and_their_directories_keep_their_bytes() {
     };
     assert_eq!(suspended.encode(), [2, 0, 0, 1, 2, b'/', b'a', 1, 2, b'/', b'b']);
     assert_eq!(GrantedPathKey::of(&path("/a")).encode(), [73, b'/', b'a', b'/']);
-    let (inodes, displaced) = (vec![Ino(7)], vec![(8, 9)]);
-    let bindings = [("a", Binding::Awaited), ("b", Binding::Bound { inodes, displaced })];
+    let inodes = vec![Ino(7)];
+    let bindings = [("a", Binding::Awaited), ("b", Binding::Bound { inodes })];
     let granted = GrantedPath(bindings.map(|(name, binding)| (name.to_owned(), binding)).into());
-    assert_eq!(granted.encode(), [1, 2, 1, b'a', 0, 1, b'b', 1, 1, 7, 1, 8, 9]);
+    assert_eq!(granted.encode(), [1, 2, 1, b'a', 0, 1, b'b', 1, 1, 7]);
+    let (grant, last) = (GapKey::grant_of("/a", "b"), Revision(9));
+    assert_eq!(hex(&GapKey { grant, last }.encode()), "532f610062000000000000000009");
+    assert_eq!(Gap { first: 8 }.encode(), [1, 8]);
 }
 
 #[test]
