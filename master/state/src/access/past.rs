@@ -6,13 +6,13 @@
 use gabion_protocol::access::{Reach, Right, history_of};
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
-use gabion_protocol::messages::master::VERSIONS_DIRECTORY;
+use gabion_protocol::messages::master::{VERSIONS_DIRECTORY, VersionId};
 use gabion_protocol::path::FsPath;
 
 use super::gaps::Gaps;
 use super::{granted_directories, inodes};
 use crate::history::lookup;
-use crate::history::slot::Slot;
+use crate::history::slot::{self, Found, Slot};
 use crate::store::key::{self, InodeKey, SnapshotKey};
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::ApplyError;
@@ -56,7 +56,11 @@ fn reach_between_gaps(rows: &dyn Rows, path: &FsPath, present: &FsPath) -> Resul
                 revisions.extend(key::get(rows, &SnapshotKey { root, name })?.map(|snapshot| snapshot.moment.0));
             }
         }
-    } else if let Some(ino) = find(names.len())? {
+    } else {
+        // A missing name is refused too, so that it looks the same as a hidden one.
+        let Some(ino) = find(names.len())? else {
+            return Ok(Reach::Outside);
+        };
         let inode = key::require(rows, &InodeKey(ino))?;
         // A directory of the archive mixes the versions of all periods.
         if inode.is_directory() {
@@ -107,6 +111,30 @@ pub(crate) fn is_foreign(rows: &dyn Rows, path: &FsPath, revision: u64) -> Resul
         return Ok(false);
     };
     Ok(granted_directories::was_foreign(rows, rights, path, revision)? && !covers(rows, path, revision)?)
+}
+
+/// As [`slot::find`], but a version that is foreign to the reader of `rows` does not exist.
+pub(crate) fn find_version(rows: &dyn Rows, path: &FsPath, id: Option<VersionId>) -> Result<Option<Found>, RowsError> {
+    let mut next = slot::find(rows, path, id)?;
+    while let Some(found) = &next
+        && is_foreign_version(rows, path, found)?
+    {
+        let below = Some(found.version.number);
+        next = match Slot::of(rows, path)?.filter(|_| id.is_none()) {
+            Some(slot) => slot.old_versions(rows, below, 1)?.pop(),
+            None => None,
+        };
+    }
+    Ok(next)
+}
+
+/// Returns whether `found` is an old version at `path` that the reader cannot see, for another reason than the lack of a history.
+fn is_foreign_version(rows: &dyn Rows, path: &FsPath, found: &Found) -> Result<bool, RowsError> {
+    if !found.version.is_old || inodes::reach(rows, found.ino)? == Reach::Inside || !lookup::is_upgraded(rows)? {
+        return Ok(false);
+    }
+    let archived = key::require(rows, &InodeKey(found.ino))?.parent.since.0;
+    Ok(reach_of_present(rows, path) == Reach::Inside || is_foreign(rows, path, archived)?)
 }
 
 /// Refuses the request unless the reader of `rows` may read the old versions at and below `slot`.

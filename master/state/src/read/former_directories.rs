@@ -79,7 +79,8 @@ pub fn find(rows: &dyn Rows, path: &FsPath, kept_in: KeptIn, at_ms: i64) -> Resu
     present.map_or_else(unknown, describe)
 }
 
-/// Returns whether all old versions below `slot` fall into gaps of the reader's history.
+/// Returns whether all old versions below `slot` fall into gaps of the reader's history. [`Remembered::at`] cannot tell that in a mirror,
+/// whose directories have the revisions of the other site.
 fn is_hidden(rows: &dyn Rows, slot: &Slot) -> Result<bool, RowsError> {
     let (true, Some(twin)) = (past::has_gaps(rows, &slot.path)?, slot.archive_directory(rows)?) else {
         return Ok(false);
@@ -89,9 +90,9 @@ fn is_hidden(rows: &dyn Rows, slot: &Slot) -> Result<bool, RowsError> {
         limit: 1,
         ..KeyQuery::default()
     };
-    let (names, bytes) = (key_listing::FILE_SEARCH_MAX, 0);
+    let (names, bytes) = (1, 0);
     let page = key_listing::list_archive(rows, (&slot.path, twin), &query, Budget { names, bytes })?;
-    Ok(page.keys.is_empty() && page.next.is_none())
+    Ok(page.keys.is_empty())
 }
 
 /// Describes a directory of which only the mode and the attributes are known.

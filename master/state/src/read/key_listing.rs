@@ -31,7 +31,7 @@ const SCAN_NAMES_MAX: usize = 256;
 /// Most names that are searched for a key in a tree without files, and in one with files. A larger tree is a common prefix unseen:
 /// one too many shows as an empty folder, while one too few would hide keys.
 const MARKER_SEARCH_MAX: usize = 256;
-pub(super) const FILE_SEARCH_MAX: usize = 10_000;
+const FILE_SEARCH_MAX: usize = 10_000;
 
 /// What one query may use. It takes its first step whatever that costs, so that every listing ends.
 #[derive(Debug, Clone, Copy)]
@@ -353,7 +353,9 @@ impl Walk<'_> {
         let mut children = Children::new(self.tree, directory, prefix, after)?;
         // One more than fits the page tells whether it is the last.
         while let Some(child) = children.next(self.limit - self.keys.len() + 1, &mut self.budget.names)? {
-            let is_spent = self.budget.names == 0 && self.position.is_some();
+            // A page must not end at the name of a hidden version, so among those it goes on until it has a key.
+            let may_end = self.position.is_some() && !(self.tree.has_gaps && self.keys.is_empty());
+            let is_spent = self.budget.names == 0 && may_end;
             if is_spent
                 || self
                     .child(directory, child.dentry, &format!("{key}{}", child.name))?
@@ -423,9 +425,11 @@ impl Walk<'_> {
         let has_files = |directory| history::require(rows, &TotalKey(directory), at).map(|total| total.files > 0);
         // The first file usually ends the search, so a tree with files is read name by name.
         let (most, step) = match has_files(directory)? {
-            true if self.query.attributes.wants(Computed::Symlinks) && !self.tree.has_gaps => return Ok(true),
+            // A guess would show the name of a directory that has only hidden versions.
+            true if self.tree.has_gaps => (usize::MAX, 1),
+            true if self.query.attributes.wants(Computed::Symlinks) => return Ok(true),
             true => (FILE_SEARCH_MAX, 1),
-            false if has_markers => (MARKER_SEARCH_MAX, MARKER_SEARCH_MAX),
+            false if has_markers && !self.tree.has_gaps => (MARKER_SEARCH_MAX, MARKER_SEARCH_MAX),
             false => return Ok(false),
         };
         // The search has a budget of its own, so that its answer does not depend on where the page began.

@@ -36,12 +36,12 @@ pub fn find(
     // An old version keeps its path when a symlink takes the place of its directory.
     let is_literal = id.is_some()
         && paths::allows(rows, Need::READ, path)
-        && slot::find(rows, path, id)?.is_some_and(|found| found.version.is_old);
+        && past::find_version(rows, path, id)?.is_some_and(|found| found.version.is_old);
     let mut path = match is_literal {
         true => path.clone(),
         false => symlinks::walk(rows, path, FinalSymlink::Keep)?.path,
     };
-    let found = slot::find(rows, &path, id)?.filter(|found| is_shown(found, filter));
+    let found = past::find_version(rows, &path, id)?.filter(|found| is_shown(found, filter));
     let found = found.ok_or(VersionRefusal::NoSuchVersion)?;
     if let Some(slot) = Slot::of(rows, &path)?.filter(|_| found.version.is_old) {
         past::require_old_versions(rows, &slot)?;
@@ -187,7 +187,7 @@ fn resume<'a>(rows: &dyn Rows, directory: &FsPath, query: &'a KeyQuery) -> Resul
             .is_some_and(|rest| query.is_recursive || !rest.contains('/'))
         && !key.split('/').any(str::is_empty)
         && let Ok(path) = FsPath::parse(&format!("{directory}/{key}"))
-        && let Some(newest) = slot::find(rows, &path, None)?
+        && let Some(newest) = past::find_version(rows, &path, None)?
     {
         if newest.version.number >= after {
             resumed.passed_latest = Some(key);

@@ -643,3 +643,106 @@ fn a_history_lacks_a_file_that_had_the_path_after_the_grant() {
     let found = places.map(|at| world.guest_reads(&path(&format!("/p/.snapshot/{at}"))));
     assert_eq!(found, [true, false, true]);
 }
+
+/// Returns a world in which `guest` has the history of `/v/d`, and `stranger` has had that path for a while.
+fn after_stranger(stranger: impl FnOnce(&mut World)) -> World {
+    let mut world = World::new();
+    world.reach(6);
+    world.change("/v", VersionChange::Enable).unwrap();
+    world.home("/v/d", 0o755, "own");
+    for change in [grant("guest", "/v/d", Right::Write), grant_history("/v/d")] {
+        world.machine.change_keys(change);
+    }
+    world.home("/v/d/shared", 0o750, "own");
+    for at in ["/v/d/shared/f", "/v/d/shared"] {
+        world.run(remove(at, false)).unwrap();
+    }
+    world.run(rename("/v/d", "/v/away", false)).unwrap();
+    stranger(&mut world);
+    world.run(rename("/v/away", "/v/d", false)).unwrap();
+    world.machine.check();
+    world
+}
+
+fn visit(world: &mut World) {
+    for at in ["/v/d", "/v/d/a-secret", "/v/d/shared"] {
+        world.home(at, 0o711, "stranger");
+    }
+    world.wall_ms += 1;
+    world.run(rename("/v/d", "/v/gone", false)).unwrap();
+}
+
+#[test]
+fn a_history_lacks_the_permissions_of_a_strangers_directory_with_the_same_name() {
+    let world = after_stranger(visit);
+    assert_eq!(
+        world.former("/v/d/shared", KeptIn::Versions, world.wall_ms),
+        owned(0o711, "stranger")
+    );
+    for (at, mode) in [("/v/d", 0o755), ("/v/d/shared", 0o750)] {
+        for at_ms in [0, world.wall_ms] {
+            let find = |rows: &dyn Rows| read::former_directories::find(rows, &path(at), KeptIn::Versions, at_ms);
+            let found = world.machine.read_as("guest", find).unwrap();
+            assert_eq!((found.entry.mode, found.attributes.owner.as_str()), (mode, "own"));
+        }
+    }
+}
+
+#[test]
+fn a_listing_of_versions_does_not_stop_at_a_strangers_name() {
+    let world = after_stranger(visit);
+    let mut query = KeyQuery {
+        is_recursive: true,
+        ..KeyQuery::default()
+    };
+    let (budget, mut listed) = (Budget { names: 1, ..UNLIMITED }, Vec::new());
+    loop {
+        let list = |rows: &dyn Rows| read::versions::list(rows, &path("/v/d"), &query, budget).unwrap();
+        let page = world.machine.read_as("guest", list);
+        assert!(!format!("{page:?}").contains("secret"), "{page:?}");
+        listed.extend(page.versions);
+        query.after = page.next;
+        if query.after.is_none() {
+            break;
+        }
+    }
+    assert!(listed.iter().any(|version| version.key == "shared/f"));
+}
+
+#[test]
+fn a_guess_at_a_strangers_name_gets_the_same_answer_as_any_other() {
+    let mut world = after_stranger(visit);
+    let (_, id) = world
+        .ids()
+        .into_iter()
+        .rfind(|(at, _)| at == "/v/d/a-secret/f")
+        .unwrap();
+    world.use_key("guest");
+    let [right, wrong] = ["a-secret", "a-guess"].map(|name| {
+        let (file, twin) = (format!("/v/d/{name}/f"), format!("/v/.versions/d/{name}"));
+        let answers = world.machine.read_as("guest", |rows| {
+            let find = |id| read::versions::find(rows, &path(&file), id, &AttributeFilter::None).map(drop);
+            [find(None), find(Some(id)), read::stat(rows, &path(&twin)).map(drop)]
+        });
+        let deleted = world.delete(&file, id, false).map(drop);
+        format!("{answers:?} {deleted:?}").replace(name, "")
+    });
+    assert_eq!(right, wrong);
+    let newest = |rows: &dyn Rows| read::versions::find(rows, &path("/v/d/shared/f"), None, &AttributeFilter::None);
+    assert!(world.machine.read_as("guest", newest).is_ok());
+}
+
+#[test]
+fn a_file_that_had_the_granted_path_has_no_versions_for_the_key() {
+    let world = after_stranger(|world| {
+        world.put("/v/d", b"x").unwrap();
+        world.run(remove("/v/d", false)).unwrap();
+    });
+    let find = |rows: &dyn Rows, at: &str| {
+        let found = read::versions::find(rows, &path(at), None, &AttributeFilter::None);
+        format!("{:?}", found.map(drop))
+    };
+    let [file, missing] = ["/v/d", "/v/d/missing"].map(|at| world.machine.read_as("guest", |rows| find(rows, at)));
+    assert_eq!(file, missing);
+    assert_eq!(find(&world.machine.rows, "/v/d"), "Ok(())");
+}
