@@ -181,7 +181,9 @@ impl Verified {
             return Err(bound_elsewhere(bucket));
         }
         if !present.is_suspended {
-            return Ok(());
+            // Another directory may have had the name while this one was away.
+            let was_away = present.directory == rights.settings.directory && present.arrival != rights.settings.arrival;
+            return (!was_away).then_some(()).ok_or_else(errors::contended);
         }
         Err(s3_error!(
             AccessDenied,
