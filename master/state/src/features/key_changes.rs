@@ -129,10 +129,12 @@ pub fn effects(rows: &dyn Rows, by: &Identity, change: &KeyChange) -> Result<Vec
         KeyChange::Revoke(key) => [key.clone()].into(),
         KeyChange::RevokePerson(name) => {
             let mut found = people::holders(rows, name)?;
+            // The masters do not know a key that has only been issued.
+            let (role, id) = (Role::Operator, name.clone());
+            found.extend(is_key_name(name).then_some(Identity { role, id }));
             if found.contains(by) {
                 return Err(Refusal::NotRevocable.into());
             }
-            // The masters do not know a key that has only been issued.
             found.insert(owners::client(name));
             found.extend(people::possible_members(rows, name)?);
             found

@@ -78,6 +78,17 @@ fn a_new_key_belongs_to_its_namesake_and_to_a_client_that_makes_the_name_up() {
 }
 
 #[test]
+fn a_person_loses_the_keys_that_they_have_never_used() {
+    let (mut machine, _) = start();
+    machine.change_keys(revoke("bob"));
+    for role in [Role::Client, Role::Operator] {
+        let id = "bob".to_owned();
+        let standing = keys::standing(&machine.rows, &Identity { role, id });
+        assert_eq!(standing.unwrap(), Standing::Revoked);
+    }
+}
+
+#[test]
 fn a_key_that_a_client_adds_before_its_person_joins_ends_with_either() {
     let (mut machine, mut root) = start();
     root.run_all(&mut machine, [mkdir("/other")]);

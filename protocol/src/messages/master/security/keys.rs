@@ -85,7 +85,7 @@ pub enum KeyChange {
     Default(DefaultAccess),
     /// Revokes a key permanently, and deletes the credentials that it owns.
     Revoke(Identity),
-    /// Revokes the client key with this name, and each operator key and console user that the masters know by it.
+    /// Revokes the client key and the operator key with this name, and each console user that the masters know by it.
     RevokePerson(String),
     /// Accepts that client keys have lost the grants at and below a path. Until then, their mounts cannot finish listing what lies above.
     Forget {
