@@ -44,6 +44,20 @@ fn files_with_one_crc_are_told_apart() {
 }
 
 #[test]
+fn a_later_version_with_the_same_crc_is_not_taken_for_a_restored_one() {
+    let cluster = Cluster::borrowed();
+    shell(&cluster, "gabion mkdir /v; gabion versions enable /v");
+    for (name, seed) in [("old", 1), ("new", 2)] {
+        std::fs::write(cluster.scratch("work").join(name), record(seed, 4096)).unwrap();
+    }
+    shell(
+        &cluster,
+        "touch -r old new; gabion upload --preserve old /v/f; gabion rm /v/f; gabion upload --preserve new /v/f
+        gabion trash restore --force /v/f; gabion cat /v/f | cmp old",
+    );
+}
+
+#[test]
 fn a_second_comparison_needs_no_chunkserver() {
     let mut cluster = Cluster::plan().masters(1).start();
     shell(

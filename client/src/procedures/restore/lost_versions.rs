@@ -308,8 +308,7 @@ impl Comparison<'_> {
             stored_at(&lost.root, &lost.path, version)?,
             stored_at(&place.root, path, copy)?,
         );
-        let is_same = version.entry.known_crc().is_some()
-            || holds_same(&self.client, (&own, &other), "", (&version.entry, &copy.entry)).await?;
+        let is_same = holds_same(&self.client, (&own, &other), "", (&version.entry, &copy.entry)).await?;
         Ok(is_same.then(|| !is_old(copy)))
     }
 
