@@ -29,6 +29,7 @@ use std::sync::Arc;
 use gabion_protocol::ids::{ClusterId, Incarnation};
 use gabion_protocol::keys::{hex, unhex};
 
+use crate::log::wal;
 use crate::space::{Space, SpaceOptions};
 use crate::store::{StoreError, durable};
 
@@ -163,6 +164,7 @@ impl Directory {
         }
         let has = |part: &str| self.join(part).join("CURRENT").exists();
         let missing = match (has(crate::LOG_DIR), has(crate::STATE_DIR)) {
+            (true, true) if wal::is_missing(&self.join(crate::LOG_DIR)) => "raft/*.log",
             (true, true) => return Ok(()),
             (false, true | false) => "raft/",
             (true, false) => "state/",

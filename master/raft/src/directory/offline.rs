@@ -8,6 +8,7 @@ use openraft::EntryPayload;
 
 use crate::log::chain::LogError;
 use crate::log::scan::ReadOnlyLog;
+use crate::log::wal;
 use crate::store::hash::state_hash;
 use crate::store::memory::{Memory, MemoryLimits};
 use crate::store::state_db::StateDb;
@@ -81,7 +82,12 @@ pub fn verify(
     mut row: impl FnMut(&[u8], &[u8]) -> Result<(), RowsError>,
     mut command: impl FnMut(&[u8]) -> Result<(), String>,
 ) -> Result<Report, OfflineError> {
-    let log = ReadOnlyLog::open(&dir.join(crate::LOG_DIR))?;
+    let log_dir = dir.join(crate::LOG_DIR);
+    let log = ReadOnlyLog::open(&log_dir)?;
+    if wal::is_missing(&log_dir) {
+        let why = "its files *.log, which hold the latest changes, are missing";
+        return Err(StoreError::damaged(log_dir, why).into());
+    }
     let (mut first, mut entries, mut commands) = (None, 0, 0);
     let mut undecodable = None;
     let verified = log.scan(0, &mut |entry| {

@@ -116,6 +116,12 @@ pub(crate) fn write_synced(db: &DB, batch: &WriteBatch, space: Option<&Space>) -
     space.map_or_else(write, |space| space.retry_when_full(write))
 }
 
+/// Returns whether the database in `dir` has no file of the WAL. Once it has been opened, it always has one, but RocksDB would open it
+/// without the changes since its last flush.
+pub(crate) fn is_missing(dir: &Path) -> bool {
+    files(dir).is_ok_and(|files| files.is_empty())
+}
+
 /// Returns the numbers and paths of the WAL's files in `dir`, oldest first.
 fn files(dir: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     let mut files = Vec::new();
