@@ -212,6 +212,7 @@ fn each_kind_of_loss_frees_the_volume_even_if_the_controller_crashes() {
     ] {
         one.ok(&volume.stage(&first));
         first.run("mkdir {1..9}; rmdir {1..9}");
+        let mut straggler = first.program();
         two.fails(&volume.stage(&second), Code::FailedPrecondition, "node one");
         api.set("nodes/one", node);
         api.state.lock().is_read_only = true;
@@ -228,7 +229,10 @@ fn each_kind_of_loss_frees_the_volume_even_if_the_controller_crashes() {
         let _controller = Driver::watchful_controller(&cluster, &api);
         volume.key = next_key(&api, "a", &volume.key);
         api.await_round("persistentvolumes");
+        // The mount is still busy when its process has been killed.
+        straggler.begin("import time; time.sleep(0.3); chdir('/')");
         one.ok(&at(UNSTAGE, &first));
+        straggler.finish().expect("it leaves the mount");
     }
     two.ok(&volume.stage(&second));
 }

@@ -2,12 +2,17 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use gabion_protocol::mounts::{gabion_mounts, resolve};
+use rustix::io::Errno;
 use rustix::mount::{MountFlags, UnmountFlags, mount_bind, mount_remount};
 
 use super::records::{Published, Records, Staged};
 use crate::status::{Code, Status, cannot, require};
+
+const BUSY_WAIT: Duration = Duration::from_secs(5);
+const BUSY_PAUSE: Duration = Duration::from_millis(20);
 
 /// Returns the path in the request's `field` as the mount table spells it.
 pub(super) fn mount_point(field: &str, text: &str) -> Result<PathBuf, Status> {
@@ -75,10 +80,15 @@ fn require_shareable(records: &Records, new: &Published) -> Result<(), Status> {
     Ok(())
 }
 
-/// Unmounts any volume at `path`.
+/// Unmounts any volume at `path`. Every call in a mount keeps it busy for a moment, even one from a standby or a monitor, so this waits
+/// briefly for such calls.
 pub(super) fn unmount(path: &Path) -> Result<(), Status> {
+    let deadline = Instant::now() + BUSY_WAIT;
     while mounted_at(path)?.is_some() {
-        rustix::mount::unmount(path, UnmountFlags::NOFOLLOW).map_err(cannot("unmount", path))?;
+        match rustix::mount::unmount(path, UnmountFlags::NOFOLLOW) {
+            Err(Errno::BUSY) if Instant::now() < deadline => std::thread::sleep(BUSY_PAUSE),
+            unmounted => unmounted.map_err(cannot("unmount", path))?,
+        }
     }
     Ok(())
 }

@@ -180,7 +180,9 @@ impl Mounts {
             Some(process) => process.end(Signal::KILL).await,
             None => {}
         }
-        binds::unmount(point)?;
+        let owned = point.to_owned();
+        let unmounted = tokio::task::spawn_blocking(move || binds::unmount(&owned)).await;
+        unmounted.map_err(|error| Code::Internal.because(error))??;
         self.forget(point, reservation).await
     }
 
