@@ -1,5 +1,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
+use gabion_protocol::locks::LockScope;
 use gabion_protocol::messages::master::SettingSource;
 
 use super::table::SETTINGS;
@@ -32,24 +33,28 @@ fn config(stated: Pairs<'_>) -> Config {
     config
 }
 
-/// Returns m1's survey of a cluster that was created with two replicas, in which operators have set `set`.
-fn survey(m1: Pairs<'_>, m2: Pairs<'_>, set: Pairs<'_>) -> Survey {
-    let cluster = ClusterState {
+/// Returns a cluster that was created with two replicas, in which operators have set `set`.
+fn cluster(set: Pairs<'_>) -> ClusterState {
+    ClusterState {
         periods: Settings::default(),
         created: FileDefaults {
             replicas: 2,
             chunk_bytes: 64 << 20,
             trash_ms: 86_400_000,
         },
-        created_locks: Some(gabion_protocol::locks::LockScope::Cluster),
+        created_locks: Some(LockScope::Cluster),
         set: OperatorSettings {
             values: owned(set),
             ..OperatorSettings::default()
         },
         default_access: gabion_protocol::messages::master::DefaultAccess::None,
         timeline: gabion_protocol::ids::Timeline::FIRST,
-    };
-    Survey::new(&config(m1), [(2, owned(m2))].into(), cluster)
+    }
+}
+
+/// Returns m1's survey of that cluster.
+fn survey(m1: Pairs<'_>, m2: Pairs<'_>, set: Pairs<'_>) -> Survey {
+    Survey::new(&config(m1), [(2, owned(m2))].into(), cluster(set))
 }
 
 fn refusal(survey: &Survey, key: &str, value: Option<&str>) -> String {
@@ -213,4 +218,14 @@ fn every_difference_from_the_membership_is_reported() {
     assert!(warnings(&[(1, "a"), (2, "x")]).contains("has recorded (raft x:1, clients x:2)"));
     assert!(warnings(&[(1, "a")]).contains("m2, which is not a member"));
     assert!(warnings(&[(1, "a"), (2, "b"), (3, "c")]).contains("does not include m3"));
+}
+
+#[test]
+fn an_upgraded_cluster_shares_locks_unless_the_setting_says_otherwise() {
+    let upgraded = |set: Pairs<'_>| ClusterState {
+        created_locks: None,
+        ..cluster(set)
+    };
+    assert_eq!(upgraded(&[]).locks(), LockScope::Cluster);
+    assert_eq!(upgraded(&[("cluster.locks", "local")]).locks(), LockScope::Local);
 }
