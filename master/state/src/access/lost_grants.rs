@@ -69,7 +69,7 @@ pub(crate) fn require_all_names(rows: &dyn Rows, ancestor: &FsPath) -> Result<()
     require(rows, |rights, lost| {
         let is_shown = |name| rights.names_below(ancestor).contains(name);
         let name = lost.names().nth(ancestor.names().count());
-        history_of(lost).is_none() && (lost.holds(ancestor) || ancestor.holds(lost) && !name.is_some_and(is_shown))
+        lost.holds(ancestor) || ancestor.holds(lost) && !name.is_some_and(is_shown)
     })
 }
 

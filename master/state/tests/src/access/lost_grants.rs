@@ -86,6 +86,10 @@ fn a_loss_fails_only_the_listings_that_it_changes_and_only_until_it_is_accepted(
         (grant("ann", "/a/e", Right::Read), &[]),
         (withdraw("ann", "/a/e"), &["/a"]),
         (forget("/a"), &[]),
+        (grant("ann", "/a/b/.snapshot", Right::Read), &[]),
+        (withdraw("ann", "/a/b/.snapshot"), &[]),
+        (grant("ann", "/a/e/.snapshot", Right::Read), &[]),
+        (withdraw("ann", "/a/e/.snapshot"), &["/a"]),
     ] {
         machine.change_keys(change.clone());
         assert_eq!(refused(&machine), expected, "{change:?}");
