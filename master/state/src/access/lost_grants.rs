@@ -15,7 +15,7 @@ use crate::store::key::{self, Key as _, KeyRestriction, KeyUsesKey};
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::{ApplyError, Tx};
 
-/// Updates the lost grants of `holder`, whose restrictions an operator changes from `old` to `new`.
+/// Updates the lost grants of `holder`, whose restrictions change from `old` to `new`.
 pub(crate) fn update(
     rows: &dyn Rows,
     holder: &Identity,
@@ -26,7 +26,7 @@ pub(crate) fn update(
         return Ok(());
     };
     let is_open = keys::policy(rows)?.unwrap_or_default().default == DefaultAccess::Full;
-    if is_open && has_used_default(rows, holder)? {
+    if is_open && has_used_default(rows, holder, old)? {
         new.lost.insert(FsPath::root());
     }
     for grant in old.grants.iter().flatten() {
@@ -43,11 +43,21 @@ pub(crate) fn update(
     Ok(())
 }
 
+/// Records what `holder` has lost since it had the restrictions `old`.
+pub(crate) fn record(tx: &mut Tx<'_>, holder: &Identity, old: &KeyRestriction) -> Result<(), RowsError> {
+    if !tx.is_upgraded() {
+        return Ok(());
+    }
+    let mut new = keys::restriction(tx.rows(), holder)?;
+    update(tx.rows(), holder, old, &mut new)?;
+    granted_directories::store(tx, holder, new)
+}
+
 /// Records that the keys which have relied on an open cluster lose everything.
 pub(crate) fn close_cluster(tx: &mut Tx<'_>) -> Result<(), RowsError> {
     for (KeyUsesKey(holder), _) in key::scan_prefix(tx.rows(), KeyUsesKey::ALL, usize::MAX)? {
-        if has_used_default(tx.rows(), &holder)? {
-            let mut restriction = keys::restriction(tx.rows(), &holder)?;
+        let mut restriction = keys::restriction(tx.rows(), &holder)?;
+        if has_used_default(tx.rows(), &holder, &restriction)? {
             restriction.lost.insert(FsPath::root());
             granted_directories::store(tx, &holder, restriction)?;
         }
@@ -55,12 +65,12 @@ pub(crate) fn close_cluster(tx: &mut Tx<'_>) -> Result<(), RowsError> {
     Ok(())
 }
 
-/// Returns whether `holder` has been used, and has the cluster's default access.
-fn has_used_default(rows: &dyn Rows, holder: &Identity) -> Result<bool, RowsError> {
+/// Returns whether `holder` has been used, and its `restriction` leaves it the cluster's default access.
+fn has_used_default(rows: &dyn Rows, holder: &Identity, restriction: &KeyRestriction) -> Result<bool, RowsError> {
     Ok(holder.role == Role::Client
         && !holder.is_delegate()
         && !holder.is_guest()
-        && keys::restriction(rows, holder)?.grants.is_none()
+        && restriction.grants.is_none()
         && key::get(rows, &KeyUsesKey(holder.clone()))?.is_some())
 }
 

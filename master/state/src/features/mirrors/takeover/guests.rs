@@ -19,7 +19,7 @@ use gabion_protocol::path::FsPath;
 use super::source::{Candidates, Source};
 use super::table;
 use crate::access::guest_grants::{below, relative};
-use crate::access::{granted_directories, keys, owners};
+use crate::access::{granted_directories, keys, lost_grants, owners};
 use crate::cluster::events;
 use crate::features::locks::holders;
 use crate::history::lookup;
@@ -253,8 +253,9 @@ pub(super) fn update(
     {
         return Ok(());
     }
-    let (old, new) = (granted(old), granted(new));
-    change(tx, &holder(takeover, name), |restriction| {
+    let (old, new, guest) = (granted(old), granted(new), holder(takeover, name));
+    let before = keys::restriction(tx.rows(), &guest)?;
+    change(tx, &guest, |restriction| {
         let grants = restriction.grants.get_or_insert_default();
         grants.retain(|grant| !new.is_empty() || !takeover.path.holds(&grant.path));
         for theirs in BTreeSet::from_iter(old.iter().chain(new).map(|grant| &grant.path)) {
@@ -279,7 +280,12 @@ pub(super) fn update(
         if new.is_empty() || withheld.is_empty() {
             restriction.grants.take_if(|grants| grants.is_empty());
         }
-    })
+    })?;
+    // Before the promotion, the guest cannot have listed these directories.
+    match takeover.is_active {
+        true => lost_grants::record(tx, &guest, &before),
+        false => Ok(()),
+    }
 }
 
 /// Edits the restrictions of `holder`, and tells the masters that a key has changed.
@@ -436,6 +442,7 @@ pub(super) fn apply_withdrawal(
         holders::end_all(tx, |holder| holder.key == key)?;
     }
     change(tx, &key, |restriction| *restriction = new)?;
+    lost_grants::record(tx, &key, &old)?;
     let verb = if is_revoked { "revoked" } else { "reduced the grants of" };
     events::record_for_sender(
         tx,

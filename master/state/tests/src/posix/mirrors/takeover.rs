@@ -375,6 +375,27 @@ fn changes_at_home_reach_the_promoted_site_with_each_round() {
 }
 
 #[test]
+fn a_grant_that_the_other_site_has_withdrawn_counts_as_lost() {
+    let (mut home, mut away) = sites();
+    for (name, at) in [("ann", "/m/a"), ("ann", "/m/b"), ("bob", "/m/a"), ("bob", "/m/b")] {
+        home.machine.change_keys(grant(name, at, Right::Read));
+    }
+    away.follow_with_items(&mut home, 100);
+    away.act(MirrorAction::Promote).unwrap();
+    home.reverse(&away);
+    home.complete(&away);
+    for (world, name) in [(&mut home, "ann"), (&mut away, "bob")] {
+        let (names, path) = (vec![name.to_owned()], path("/m/a"));
+        world.machine.change_keys(KeyChange::Withdraw { names, path });
+    }
+    home.follow_with_items(&mut away, 100);
+    for (world, key) in [(&away, guest("ann")), (&home, identity("bob"))] {
+        let lost = keys::restriction(&world.machine.rows, &key).unwrap().lost;
+        assert_eq!(Vec::from_iter(lost), [path("/m/a")], "{key}");
+    }
+}
+
+#[test]
 fn only_an_operator_activates_the_guests_and_they_outlast_the_mirror() {
     let (mut home, mut away) = sites();
     home.machine.change_keys(grant("ann", "/m/a", Right::Write));
