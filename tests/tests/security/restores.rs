@@ -43,6 +43,26 @@ fn a_team_restores_its_directory_once_it_has_the_history() {
 }
 
 #[test]
+fn a_sync_keeps_its_copy_of_the_snapshots_that_the_key_has_lost() {
+    let cluster = Cluster::plan().masters(1).start();
+    let (ann, _) = two_teams(&cluster);
+    ann.may(&cluster, "upload - /teams/a/f");
+    operate(&cluster, "snapshot create /teams@monday");
+    operate(&cluster, "snapshot create /teams/a@own");
+    let copy = cluster.path().join("copy");
+    let sync = format!("sync --delete gabion:/teams/a/.snapshot {}", copy.display());
+    for (change, is_kept) in [
+        ("grant ann /teams/a --manage --history", true),
+        ("withdraw ann /teams/a --history", true),
+        ("forget ann", false),
+    ] {
+        operate(&cluster, &format!("admin key {change} --apply"));
+        ann.may(&cluster, &sync);
+        assert_eq!(copy.join("monday/f").exists(), is_kept, "{change}");
+    }
+}
+
+#[test]
 fn a_dry_run_refuses_to_take_from_the_trash_of_a_directory_that_the_key_only_reads() {
     let cluster = Cluster::plan().masters(1).start();
     let (ann, _) = two_teams(&cluster);

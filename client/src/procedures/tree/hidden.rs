@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, HashSet};
 
 use gabion_protocol::access::Reach;
 use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
+use gabion_protocol::messages::master::Computed;
 
 use super::listing::Listing;
-use crate::{Client, Error, FsPath, Rights};
+use crate::{AttributeFilter, Client, Error, ErrorCode, FsPath, Ino, Rights};
 
 /// Takes those entries out of the local listing `target` that are in a directory of which `source` may show only a part, and returns
 /// their names. `source` was listed at `root`, and `before` are the key's rights before that.
@@ -27,7 +28,10 @@ pub(crate) async fn take(
     let partial = source.nodes.iter().filter(|(name, node)| {
         node.is_directory() && (!is_inside(&live_path(&root, name)) || follows_symlinks && node.may_be_bare())
     });
-    let partial = HashSet::<&str>::from_iter(partial.map(|(name, _)| name.as_str()));
+    let mut partial = HashSet::<&str>::from_iter(partial.map(|(name, _)| name.as_str()));
+    if root.name() == Some(SNAPSHOT_DIRECTORY) && lacks_lost_names(client, &root).await? {
+        partial.insert("");
+    }
     let is_hidden = |name: &str| {
         let parent = name.rsplit_once('/').map_or("", |(parent, _)| parent);
         partial.contains(parent) && !source.nodes.contains_key(name)
@@ -43,6 +47,15 @@ pub(crate) async fn take(
     }
     target.nodes = visible;
     Ok(hidden)
+}
+
+/// Returns whether a grant that the key has lost may have shown more names in `directory`.
+async fn lacks_lost_names(client: &Client, directory: &FsPath) -> Result<bool, Error> {
+    let (names, filter) = (client.at(Ino::ROOT), AttributeFilter::None.and(Computed::Complete));
+    match names.list(directory, None, 1, filter).await {
+        Err(error) if error.code() == ErrorCode::WrongRole => Ok(true),
+        listed => listed.map(|_| false),
+    }
 }
 
 /// Returns the path of `name` below `root`, as grants spell it. A grant also covers its directory in the snapshots above it.
