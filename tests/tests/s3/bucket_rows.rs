@@ -73,8 +73,8 @@ fn a_restore_does_not_fill_a_later_bucket_of_the_same_name() {
         "trash restore -r /s3/data",
         "trash restore /s3/data/k",
     ] {
-        // The later bucket has an owner, which would stop the restore first.
-        let refused = cluster.gabion().args(line.split(' ')).arg("--keep-owner").run();
+        // The later bucket also has another owner, but choosing one would not help.
+        let refused = cluster.gabion().args(line.split(' ')).run();
         assert!(refused.stderr.contains("is another bucket now"), "{line}: {refused}");
         s3.request("GET", "/data/k").key(&newcomer).fails(404, "NoSuchKey");
     }

@@ -105,9 +105,11 @@ pub async fn plan(client: &Client, source: &Source, options: &Options, control: 
         }
         Box::pin(comparison.link_versions()).await?;
         Box::pin(comparison.examine()).await?;
-        let restore = steps::decide(&comparison)?;
+        let (restore, narrowing) = steps::decide(&comparison)?;
         Box::pin(check::run(&comparison, &restore.steps)).await?;
         Box::pin(other_grants::check(&comparison, &restore.steps)).await?;
+        // An option lifts this refusal, so it comes after those that would remain.
+        narrowing.conclude(&comparison)?;
         Ok(restore)
     };
     control.until_cancelled(Box::pin(planning)).await

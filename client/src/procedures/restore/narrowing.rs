@@ -15,6 +15,8 @@ pub(super) struct Narrowing<'a> {
     names: BTreeMap<Ino, Vec<&'a Metadata>>,
     /// The entries that do not get their old permissions, each with its old and its new mode.
     narrowed: Vec<(&'a FsPath, u32, u32)>,
+    /// The refusal for the first entry whose owner has changed. The plan continues as if that kept its new owner.
+    new_owner: Option<Error>,
 }
 
 impl<'a> Narrowing<'a> {
@@ -26,7 +28,11 @@ impl<'a> Narrowing<'a> {
                 names.entry(old.found.entry.ino).or_default().extend(present);
             }
         }
-        Self { names, narrowed }
+        Self {
+            names,
+            narrowed,
+            new_owner: None,
+        }
     }
 
     /// Returns `old` with the permissions that it gets.
@@ -36,10 +42,10 @@ impl<'a> Narrowing<'a> {
         path: &'a FsPath,
         (pair, old): (&Pair, &Old),
         is_exposed: bool,
-    ) -> Result<Metadata, Error> {
+    ) -> Metadata {
         let (mut wanted, then) = (old.found.clone(), Permissions::of(&old.found));
         if options.permissions == Choice::Old || wanted.entry.target().is_some() {
-            return Ok(wanted);
+            return wanted;
         }
         let last = pair.last_permissions().unwrap_or_else(|| then.clone());
         let kind = if wanted.entry.is_directory() {
@@ -103,12 +109,12 @@ impl<'a> Narrowing<'a> {
         let has_other_owner = both.owner != then.owner && !is_given;
         if has_other_owner && options.permissions == Choice::OldOwner {
             both.owner.clone_from(&then.owner);
-        } else if has_other_owner && options.permissions == Choice::Narrow {
+        } else if has_other_owner && options.permissions == Choice::Narrow && self.new_owner.is_none() {
             let [from, to] =
                 [&then.owner, &both.owner].map(|name| if name.is_empty() { "none" } else { name.as_str() });
             let message = format!("cannot restore {path}: its owner has changed from {from} to {to}");
             let help = "use --old-permissions to bring back the old owners and permissions, or --keep-owner to keep the new owners";
-            return Err(Error::refused(ErrorCode::Conflict, message, help));
+            self.new_owner = Some(Error::refused(ErrorCode::Conflict, message, help));
         }
         if kind == NewEntry::File
             && options
@@ -136,11 +142,14 @@ impl<'a> Narrowing<'a> {
             }
             set_permissions(&mut wanted, &both);
         }
-        Ok(wanted)
+        wanted
     }
 
-    /// Names the first entry that was narrowed.
-    pub(super) fn warn(&self, of: &Comparison<'_>) {
+    /// Refuses the restore if the user must choose an owner. Otherwise it names the first entry that was narrowed.
+    pub(super) fn conclude(self, of: &Comparison<'_>) -> Result<(), Error> {
+        if let Some(refusal) = self.new_owner {
+            return Err(refusal);
+        }
         if let Some((path, old, new)) = self.narrowed.first() {
             let more = and_more(self.narrowed.len());
             let modes = if old == new {
@@ -152,6 +161,7 @@ impl<'a> Narrowing<'a> {
                 "the old permissions of {path}{modes}{more} might reopen access; to get them, use --old-permissions"
             ));
         }
+        Ok(())
     }
 }
 

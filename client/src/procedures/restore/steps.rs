@@ -42,7 +42,8 @@ struct Planner<'a> {
     narrowing: Narrowing<'a>,
 }
 
-pub(super) fn decide(of: &Comparison<'_>) -> Result<Restore, Error> {
+/// Returns the restore, and the permissions that it has chosen. The caller must [conclude](Narrowing::conclude) those.
+pub(super) fn decide<'a>(of: &'a Comparison<'a>) -> Result<(Restore, Narrowing<'a>), Error> {
     let stays = |pair: &Pair| !pair.is_arriving && pair.kept().is_some_and(|found| found.entry.is_directory());
     let marked_first = of.marks.keys().filter(|path| of.pairs.get(*path).is_none_or(stays));
     let restore = Restore {
@@ -152,13 +153,16 @@ impl<'a> Planner<'a> {
             let is_merged = of.replaces != Replaces::Nothing || old.is_parent;
             match leader {
                 Some(leader) if ino_of(leader) == Some(present.entry.ino) => return Ok(()),
-                None if pair.is_same && is_merged => return self.keep(path, pair, (old, present), is_exposed),
+                None if pair.is_same && is_merged => {
+                    self.keep(path, pair, (old, present), is_exposed);
+                    return Ok(());
+                }
                 _ if !self.may_replace(path, old, present)? => return Ok(()),
                 _ => {}
             }
         }
         let is_exposed = is_exposed || of.is_in_place() && self.has_lost_a_guard(path, old);
-        let mut wanted = self.narrowing.wanted(of.options, path, (pair, old), is_exposed)?;
+        let mut wanted = self.narrowing.wanted(of.options, path, (pair, old), is_exposed);
         // A link shares the permissions, the attributes and the time of the live inode. A new time makes no new version.
         let is_live = |last: &&Metadata| {
             let time = |found: &Metadata| found.posix.filter(|_| !old.is_version()).map(|posix| posix.modified);
@@ -312,20 +316,14 @@ impl<'a> Planner<'a> {
     }
 
     /// Plans an entry that has the right content already.
-    fn keep(
-        &mut self,
-        path: &'a FsPath,
-        pair: &Pair,
-        (old, present): (&Old, &Metadata),
-        is_exposed: bool,
-    ) -> Result<(), Error> {
+    fn keep(&mut self, path: &'a FsPath, pair: &Pair, (old, present): (&Old, &Metadata), is_exposed: bool) {
         let (of, is_directory) = (self.of, present.entry.is_directory());
         self.restore.inodes.insert(path.clone(), present.entry.ino);
         // A directory that the user has chosen as the target keeps its permissions. So does another user's entry.
         let is_chosen = !of.is_in_place() && is_directory && path.holds(&of.target);
         let mut wanted = present.clone();
         if !old.is_parent && !is_chosen && !of.is_foreign(present) {
-            let restored = self.narrowing.wanted(of.options, path, (pair, old), false)?;
+            let restored = self.narrowing.wanted(of.options, path, (pair, old), false);
             if matches!(old.origin, Origin::Stored(_) | Origin::Trash(_, Some(_))) {
                 let extended = &mut wanted.attributes.extended;
                 // The newer attributes of a directory or a linked file stay, unless newer entries go too.
@@ -368,7 +366,6 @@ impl<'a> Planner<'a> {
                 ..Step::new(Act::Change, path, Some(present))
             });
         }
-        Ok(())
     }
 
     /// Returns whether the entries that come back below `path` exceed the quota of `directory`.
@@ -446,7 +443,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn finish(mut self) -> Restore {
+    fn finish(mut self) -> (Restore, Narrowing<'a>) {
         for (path, directory) in &self.directories {
             let Some(Pair {
                 old: Some(old),
@@ -484,8 +481,7 @@ impl<'a> Planner<'a> {
             };
             self.restore.steps.extend(versions.iter().enumerate().map(step));
         }
-        self.narrowing.warn(self.of);
-        self.restore
+        (self.restore, self.narrowing)
     }
 }
 
