@@ -10,12 +10,14 @@
 //! | `read` | finds the value as of a revision |
 //! | `tracking` | records which entries have changed |
 //! | `trail` | records the former names and the last places of inodes |
+//! | `last_states` | keeps what has become of the deleted inodes and the freed names that snapshots have |
 //! | `diff` | compares a directory at two revisions |
 //! | `lookup`, `subdirectories` | reads that commands and queries share |
 //! | `version_index`, `slot` | find the versioned directory above a path, and the versions at that path |
 
 pub(crate) mod absences;
 pub(super) mod diff;
+pub(crate) mod last_states;
 pub(crate) mod lookup;
 pub(super) mod pins;
 pub(super) mod preserve;

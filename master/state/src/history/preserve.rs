@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 
 use super::scope::SnapshotScope;
-use super::{pins, settings, tracking, trail};
+use super::{last_states, pins, settings, tracking};
 use crate::chunks;
 use crate::store::invocation::Purpose;
 use crate::store::key::{
@@ -70,8 +70,8 @@ pub(crate) fn preserve(tx: &mut Tx<'_>) -> Result<(), RowsError> {
     }
     if tx.is_upgraded() {
         settings::preserve(tx)?;
-        trail::remember_deleted(tx)?;
-        trail::remember_holders(tx)?;
+        last_states::remember_deleted(tx)?;
+        last_states::remember_holders(tx)?;
     }
     // A snapshot that this command creates sees the values after the command, not those before.
     let newest = pins::summary(tx.base())?.map(|summary| summary.newest);

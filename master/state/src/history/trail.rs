@@ -10,13 +10,11 @@ use gabion_protocol::messages::master::{Author, FormerName};
 use gabion_protocol::path::FsPath;
 use gabion_protocol::permissions::{ACCESS_ACL, Guard};
 
-use super::scope::SnapshotScope;
 use super::slot::Slot;
 use super::{lookup, read};
 use crate::store::key::{
-    self, AttributesKey, Body, Dentry, DentryKey, FormerPlace, HistoryKey, Inode, InodeKey, Key, Kind, LastHolder,
-    LastHolderKey, LastPlace, LastState, LastStateKey, OldValue, Parent, RenamedKey, Revision, SuccessorKey, Trail,
-    TrashKey, TrashPathKey, TrashRecord, TrashedNameKey, Value as _,
+    self, AttributesKey, DentryKey, FormerPlace, Inode, InodeKey, Key as _, LastHolder, LastPlace, LastState, Parent,
+    RenamedKey, Revision, SuccessorKey, Trail, TrashKey, TrashPathKey, TrashRecord, TrashedNameKey,
 };
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::Tx;
@@ -522,81 +520,6 @@ pub(crate) fn departed_successors(rows: &dyn Rows, entry: &TrashRecord) -> Resul
         found.extend(first.map(|(_, holder)| holder));
     }
     Ok(found)
-}
-
-/// Returns the keys of one kind that the command deletes.
-fn deleted_keys<K: Key>(tx: &Tx<'_>) -> Vec<K> {
-    let deleted = tx
-        .changes()
-        .iter()
-        .filter(|(row, new)| new.is_none() && Kind::of(row) == Some(K::KIND));
-    deleted.filter_map(|(row, _)| K::decode(row)).collect()
-}
-
-/// Stores `value` in history, for as long as an existing snapshot has the inode with which `key` begins.
-fn remember<K: Key>(tx: &mut Tx<'_>, key: &K, value: &K::Value) {
-    let (key, until, since, value) = (key.encode(), tx.moment(), Revision(0), value.encode());
-    tx.put(&HistoryKey { key, until }, &OldValue { since, value });
-}
-
-/// Returns the first value that history has for `key`.
-fn first_in_history(rows: &dyn Rows, key: &impl Key) -> Result<Option<(HistoryKey, OldValue)>, RowsError> {
-    Ok(key::scan_prefix::<HistoryKey>(rows, &HistoryKey::prefix(key.encode()), 1)?.pop())
-}
-
-/// Returns what [`remember_deleted`] or [`remember_holders`] has stored under `key`.
-pub(crate) fn remembered<K: Key>(rows: &dyn Rows, key: &K) -> Result<Option<K::Value>, RowsError> {
-    let decode =
-        |(row, old): (HistoryKey, OldValue)| K::Value::decode(&old.value).map_err(|why| key::corrupt(&row.key, why));
-    first_in_history(rows, key)?.map(decode).transpose()
-}
-
-/// Stores the last states of the inodes that the command deletes, if a snapshot has them.
-pub(super) fn remember_deleted(tx: &mut Tx<'_>) -> Result<(), RowsError> {
-    let deleted = deleted_keys::<InodeKey>(tx);
-    if deleted.is_empty() {
-        return Ok(());
-    }
-    let (mut scope, mut states) = (SnapshotScope::during_command(tx.base(), tx.rows())?, Vec::new());
-    for InodeKey(ino) in deleted {
-        if let Some(inode) = key::get(tx.base(), &InodeKey(ino))?.filter(|inode| !matches!(inode.body, Body::Upload(_)))
-            && scope.newest(ino, Revision(0)..tx.moment())?.is_some()
-        {
-            states.push((ino, state_of(tx.base(), ino, &inode)?));
-        }
-    }
-    for (ino, state) in states {
-        remember(tx, &LastStateKey(ino), &state);
-    }
-    Ok(())
-}
-
-/// Stores the files whose names the command frees, if a snapshot has an earlier file there.
-pub(super) fn remember_holders(tx: &mut Tx<'_>) -> Result<(), RowsError> {
-    for entry in deleted_keys::<DentryKey>(tx) {
-        let Some((earlier, _)) = first_in_history(tx.base(), &entry)? else {
-            continue;
-        };
-        let Some(Dentry { ino, .. }) = key::get(tx.base(), &entry)?.filter(|dentry| !dentry.directory) else {
-            continue;
-        };
-        // The earlier file may only be waiting to be pruned.
-        if !SnapshotScope::during_command(tx.base(), tx.rows())?.sees(&earlier.key, Revision(0)..tx.moment())? {
-            continue;
-        }
-        let removed = match tx.get(&InodeKey(ino))? {
-            Some(inode) if inode.has_name() && !inode.is_old_version() => None,
-            Some(inode) => Some(state_of(tx.rows(), ino, &inode)?),
-            None => Some(state_of(tx.base(), ino, &key::require(tx.base(), &InodeKey(ino))?)?),
-        };
-        let DentryKey { parent, name } = entry;
-        let row = LastHolderKey { parent, name };
-        if let Some((previous, _)) = first_in_history(tx.rows(), &row)? {
-            tx.delete(&previous);
-        }
-        remember(tx, &row, &LastHolder { ino, removed });
-    }
-    Ok(())
 }
 
 /// Returns the permissions and the place of `inode`, which still has its row.

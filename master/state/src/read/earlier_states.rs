@@ -20,7 +20,7 @@ use super::{Place, ReadError, former_names, metadata, trash_listing};
 use crate::access::paths::{self, Need};
 use crate::access::{granted_directories, inodes, past, s3_buckets};
 use crate::history::slot::Slot;
-use crate::history::{absences, lookup, trail, version_index};
+use crate::history::{absences, last_states, lookup, trail, version_index};
 use crate::namespace::snapshot_search::{self, Sighting, Trace};
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::namespace::{entries, trash_rows, trashed_trees};
@@ -298,7 +298,7 @@ impl Search<'_> {
         if let Some(entry) = found.way.last() {
             place = place.named(entry.parent, &entry.name);
             // A snapshot outlasts the entry of the trash that would say so.
-            let last = trail::remembered(rows, &LastStateKey(found.ino))?.and_then(|last| last.place);
+            let last = last_states::remembered(rows, &LastStateKey(found.ino))?.and_then(|last| last.place);
             has_ended = !place.inode.is_directory() && last == Some((entry.parent, entry.name.clone()));
         }
         if has_ended {

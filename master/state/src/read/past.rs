@@ -13,7 +13,7 @@ use gabion_protocol::permissions::{Guard, PastAccess, WINDOWS_ACL};
 use super::{Place, ReadError};
 use crate::access::{inodes, paths};
 use crate::history::trail::{self, Closed};
-use crate::history::{self, lookup};
+use crate::history::{self, last_states, lookup};
 use crate::namespace::snapshot_search::Trace;
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::store::key::{
@@ -276,7 +276,7 @@ impl Sides {
     ) -> Result<Option<(Ino, String)>, RowsError> {
         let state = match &inode {
             Some(inode) => Some(trail::state_of(rows, ino, inode)?),
-            None => trail::remembered(rows, &LastStateKey(ino))?.or(fallback),
+            None => last_states::remembered(rows, &LastStateKey(ino))?.or(fallback),
         };
         let Some(LastState { guard, place }) = state else {
             self.now.extend(unknown(&self.own.owner));
@@ -513,7 +513,7 @@ fn holders(rows: &dyn Rows, names: &BTreeSet<(Ino, String)>) -> Result<Vec<LastH
             Some(Dentry { ino, directory, .. }) => {
                 found.extend((!directory).then_some(LastHolder { ino, removed: None }))
             }
-            None => found.extend(trail::remembered(rows, &LastHolderKey { parent, name })?),
+            None => found.extend(last_states::remembered(rows, &LastHolderKey { parent, name })?),
         }
     }
     Ok(found)
@@ -551,7 +551,7 @@ fn directories_above(
                 let place = inode.place().map(|(above, name)| (above, name.to_owned()));
                 (guard.transpose()?, place)
             }
-            None => trail::remembered(rows, &LastStateKey(directory))?
+            None => last_states::remembered(rows, &LastStateKey(directory))?
                 .map_or((None, None), |LastState { guard, place }| {
                     (trail::is_closed(guard.mode).then_some(guard), place)
                 }),
