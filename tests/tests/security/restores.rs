@@ -63,6 +63,23 @@ fn a_sync_keeps_its_copy_of_the_snapshots_that_the_key_has_lost() {
 }
 
 #[test]
+fn a_team_restores_its_directory_although_the_trash_has_a_former_one() {
+    let cluster = Cluster::plan().masters(1).start();
+    let (ann, _) = two_teams(&cluster);
+    operate(&cluster, "versions enable /teams");
+    operate(&cluster, "admin key grant ann /teams/a --write --history --apply");
+    ann.may(&cluster, "upload --parents - /teams/a/d/f");
+    operate(&cluster, "snapshot create /teams@s");
+    let written = jiff::Timestamp::now();
+    operate(&cluster, "rm -r /teams/a");
+    operate(&cluster, "snapshot restore /teams/a@s");
+    ann.may(&cluster, "mv /teams/a/d/f /teams/a/newer");
+    ann.may(&cluster, &format!("versions restore /teams/a --at {written} --delete"));
+    assert_eq!(ann.may(&cluster, "cat /teams/a/d/f"), "text");
+    assert!(!ann.may(&cluster, "ls /teams/a").contains("newer"));
+}
+
+#[test]
 fn a_dry_run_refuses_to_take_from_the_trash_of_a_directory_that_the_key_only_reads() {
     let cluster = Cluster::plan().masters(1).start();
     let (ann, _) = two_teams(&cluster);

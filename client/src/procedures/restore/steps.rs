@@ -460,7 +460,8 @@ impl<'a> Planner<'a> {
             let is_due = match old.origin {
                 Origin::Stored(_) if present.as_ref().is_some_and(is_unfinished) => true,
                 Origin::Stored(_) => !is_same || is_own && !old.is_parent && !directory.keeps_newer && has_other_time,
-                Origin::Opened(_) => true,
+                // A key cannot take its own granted directory out of the trash, so that stays there without its entries.
+                Origin::Opened(_) => self.of.rights.allows_name(path),
                 Origin::Trash(..) => !is_same && !old.is_parent && directory.is_touched,
                 Origin::Version(..) | Origin::Described | Origin::Unknown => false,
             };
