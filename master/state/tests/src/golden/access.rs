@@ -1,6 +1,7 @@
 //! Keys, their grants and the audit trail: rows, commands and refusals.
 
 use gabion_protocol::access::{DirectoryGrant, Right};
+use gabion_protocol::keys::hex;
 use gabion_protocol::messages::master::{
     AuditAction, AuditEntry, CommandFields, ConnectionKind, DefaultAccess, KeyChange, KeyUse,
 };
@@ -140,7 +141,6 @@ pub(super) fn people(golden: &mut Golden) {
 
 #[test]
 fn pins_of_names_keep_their_bytes() {
-    use gabion_protocol::keys::hex;
     use gabion_protocol::messages::encode;
     use gabion_protocol::messages::master::{
         Call, KeyRequest, PinCall, PinRequest, PinState, ProviderAccount, Response, Verdict,
@@ -198,7 +198,7 @@ fn pins_of_names_keep_their_bytes() {
 
 #[test]
 fn s3_keys_keep_their_bytes() {
-    use gabion_protocol::keys::{Secret, hex};
+    use gabion_protocol::keys::Secret;
     use gabion_protocol::messages::encode;
     use gabion_protocol::messages::master::{S3Key, S3KeyChange, S3Owner, S3Scope};
     let (root, name) = (Ino(2), || "k".to_owned());
@@ -287,7 +287,6 @@ fn recent_overwrites_keep_their_bytes() {
 
 #[test]
 fn s3_buckets_keep_their_bytes() {
-    use gabion_protocol::keys::hex;
     use gabion_protocol::messages::encode;
     use gabion_protocol::messages::master::{S3BucketChange, S3BucketState, S3KeyId, S3Settings};
 
