@@ -383,42 +383,15 @@ fn a_bucket_that_returns_is_suspended_until_its_policy_is_confirmed() {
     gabion(&cluster, "rm -r --now /s3/data");
     assert_suspended(&restore(&cluster, "/s3@open"));
 
-    // Its policy changes while it has another name.
-    gabion(&cluster, "mv /s3/data /s3/other");
-    let mut denial = statement("Deny", "ann", &["GetObject"], "/*");
-    denial["Resource"] = json!("arn:aws:s3:::other/*");
-    let policy = json!({ "Statement": [denial] }).to_string();
-    s3.request("PUT", "/other?policy").body(policy).ok();
-    gabion(&cluster, "mv /s3/other /s3/data");
-    assert_suspended(&Gateway::start(&cluster, &OPEN));
-}
-
-#[test]
-fn the_keys_of_a_bucket_resume_when_its_directory_is_back_but_public_access_does_not() {
-    let (cluster, s3) = start(&OPEN);
-    let ann = &s3.add_key(&["ann", "--bucket", "data"]);
-    put(&s3, "/data/k", "secret");
-    for lines in [
-        ["mv /s3/data /away", "mv /away /s3/data"],
-        ["rm -r /s3/data", "trash restore /s3/data"],
-    ] {
-        with_acl(&s3, "/data/k?acl", "public-read").ok();
-        with_acl(&s3, "/data?acl", "public-read").ok();
-        let policy = [
-            statement("Allow", "*", &["GetObject"], "/*"),
-            statement("Deny", "ann", &["PutObject"], "/*"),
-        ];
-        put_policy(&s3, &policy).ok();
-        assert!(is_public(&s3, "/data/k") && is_public(&s3, "/data"));
-        for line in lines {
-            gabion(&cluster, line);
-        }
-        // An anonymous request makes the gateway notice, even if it has the settings in its cache.
-        assert!(!is_public(&s3, "/data/k") && !is_public(&s3, "/data"));
-        s3.request("GET", "/data/k").key(ann).ok();
-        let refused = s3.request("PUT", "/data/k").key(ann).fails(403, "AccessDenied");
-        assert!(refused.one("Message").contains("denies"));
-    }
+    with_acl(&s3, "/data/k?acl", "public-read").ok();
+    with_acl(&s3, "/data?acl", "public-read").ok();
+    put_policy(&s3, &[statement("Allow", "*", &["GetObject"], "/*")]).ok();
+    assert!(is_public(&s3, "/data/k") && is_public(&s3, "/data"));
+    gabion(&cluster, "rm -r /s3/data");
+    gabion(&cluster, "trash restore /s3/data");
+    // An anonymous request makes the gateway notice, even if it has the settings in its cache.
+    assert!(!is_public(&s3, "/data/k"));
+    assert_suspended(&s3);
 }
 
 #[test]

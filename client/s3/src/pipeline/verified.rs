@@ -181,9 +181,7 @@ impl Verified {
             return Err(bound_elsewhere(bucket));
         }
         if !present.is_suspended {
-            // Another directory may have had the name while this one was away.
-            let was_away = present.directory == rights.settings.directory && present.arrival != rights.settings.arrival;
-            return (!was_away).then_some(()).ok_or_else(errors::contended);
+            return Ok(());
         }
         Err(s3_error!(
             AccessDenied,

@@ -32,8 +32,8 @@ pub(super) struct Access {
     pub(super) edition: String,
     /// Whether the bucket stays suspended until its policy is put or deleted.
     pub(super) is_suspended: bool,
-    /// Whether its owner has changed, or it has been away from its name, since its policy was put.
-    pub(super) voids_public_policy: bool,
+    /// Whether its owner has changed since its policy was put.
+    pub(super) has_new_owner: bool,
 }
 
 fn hash(value: &impl Serialize) -> String {
@@ -80,7 +80,7 @@ impl Access {
             None => self.values.remove(kind.attribute()),
         };
         if kind == Kind::Policy {
-            (self.is_suspended, self.voids_public_policy) = (false, false);
+            (self.is_suspended, self.has_new_owner) = (false, false);
         }
     }
 
@@ -120,7 +120,8 @@ mod tests {
 
     #[test]
     fn the_stored_form_stays_the_same() {
-        let stored = r#"{"values":{"s3-bucket.acl":"b\npublic-read"},"edition":"","is_suspended":false,"voids_public_policy":false}"#;
+        let stored =
+            r#"{"values":{"s3-bucket.acl":"b\npublic-read"},"edition":"","is_suspended":false,"has_new_owner":false}"#;
         let mut access = Access::default();
         access.set(Kind::Acl, "b", Some("public-read"));
         assert_eq!(serde_json::to_string(&access).unwrap(), stored);
@@ -132,7 +133,7 @@ mod tests {
 
     #[test]
     fn a_row_of_a_later_release_has_an_unreadable_policy() {
-        let later = br#"{"values":{},"edition":"","is_suspended":false,"voids_public_policy":false,"more":1}"#;
+        let later = br#"{"values":{},"edition":"","is_suspended":false,"has_new_owner":false,"more":1}"#;
         assert_eq!(Access::decode(later).values[POLICY], "");
     }
 }

@@ -68,8 +68,7 @@ pub(crate) struct Settings {
     /// Whether a setting differs from its record.
     pub(crate) is_contested: bool,
     /// Whether the bucket got its name by a restore, a copy or a rename, and its policy has not been put or deleted since. Nothing shows
-    /// which denials applied to that name before, so only keys without limits may use it. That does not concern a directory
-    /// that is back at its name with the same settings.
+    /// which denials applied to that name before, so only keys without limits may use it.
     pub(crate) is_suspended: bool,
     /// The keys for this name that are bound to another bucket.
     pub(crate) closed_keys: Vec<S3KeyId>,
@@ -85,8 +84,8 @@ impl Settings {
         if !stored.has_valid_acl {
             settings.acl = Acl::Private;
         }
-        // Public access does not pass to another owner, and does not return with a bucket.
-        settings.block.ignores_policy |= stored.voids_public_policy();
+        // Public access does not pass to another owner.
+        settings.block.ignores_policy |= stored.has_new_owner();
         settings
     }
 

@@ -103,22 +103,16 @@ impl Stored {
             || records::stamp_of(&entry, POLICY).is_some();
         let state = entry.s3_bucket.as_deref();
         let is_current = state.is_none_or(|state| state.is_current);
-        let is_back = state.is_some_and(|state| state.is_back);
-        let mut row = state.and_then(|state| match &state.settings {
+        let row = state.and_then(|state| match &state.settings {
             Some(settings) => Some(Access::decode(&settings.value)),
             None => access::has_digest(&entry).then(Access::default),
         });
-        let (is_suspended, has_valid_acl) = match &mut row {
+        let (is_suspended, has_valid_acl) = match &row {
             Some(row) => {
                 let has_returned = !is_current && (was_bucket || !row.values.is_empty());
-                // The row has all the denials of a directory that is back, so its keys resume. Public access does not.
-                row.voids_public_policy |= is_back;
-                let is_outdated = has_returned && !is_back || row.edition != access::edition(&entry);
+                let is_outdated = has_returned || row.edition != access::edition(&entry);
                 let has_new_owner = entry.attribute(&records::hidden(NEW_OWNER)).is_some();
-                (
-                    row.is_suspended || is_outdated,
-                    !(is_outdated || has_returned || has_new_owner),
-                )
+                (row.is_suspended || is_outdated, !is_outdated && !has_new_owner)
             }
             None => {
                 let has_stayed = |kind: Kind| is_current && stamps.has_stayed(&entry, kind.attribute());
@@ -254,7 +248,7 @@ impl Stored {
             values: values.collect(),
             edition: String::new(),
             is_suspended: self.is_suspended || self.is_contested(),
-            voids_public_policy: self.voids_public_policy(),
+            has_new_owner: self.has_new_owner(),
         }
     }
 
@@ -377,9 +371,9 @@ impl Stored {
         }
     }
 
-    /// Returns whether the directory has got another owner, or has been away from its name, since the policy was put.
-    pub(super) fn voids_public_policy(&self) -> bool {
-        self.number(NEW_OWNER).is_some() || self.row.as_ref().is_some_and(|row| row.voids_public_policy)
+    /// Returns whether the directory has got another owner since the policy was put.
+    pub(super) fn has_new_owner(&self) -> bool {
+        self.number(NEW_OWNER).is_some() || self.row.as_ref().is_some_and(|row| row.has_new_owner)
     }
 
     /// Returns the number in the hidden attribute `name`.

@@ -105,7 +105,6 @@ pub(crate) fn state(
             }
         }
     };
-    let is_back = !is_current && bucket.directory == Some(directory) && arrival(rows, place.ino)? <= bucket.revision;
     let closed = bucket.bound_keys.into_iter().filter(|(key, bound)| {
         // The other site numbers its own inodes.
         identity(attributes) != Some(bound) && (key.is_guest || *bound != plain_identity(directory))
@@ -113,7 +112,6 @@ pub(crate) fn state(
     Ok(S3BucketState {
         settings,
         is_current,
-        is_back,
         closed_keys: closed.map(|(key, _)| key).collect(),
     })
 }

@@ -313,10 +313,9 @@ fn s3_buckets_keep_their_bytes() {
     let state = S3BucketState {
         settings: None,
         is_current: true,
-        is_back: false,
         closed_keys: vec![key.clone()],
     };
-    assert_eq!(hex(&encode(&state)), "00010001016b0201");
+    assert_eq!(hex(&encode(&state)), "000101016b0201");
     let creator = Some(key);
     assert_eq!(
         hex(&encode(&S3BucketChange { settings, creator })),

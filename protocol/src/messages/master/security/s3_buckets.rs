@@ -43,8 +43,6 @@ pub struct S3BucketState {
     /// Whether the settings were stored for this directory, and it has stayed at its path since. Without `settings`, this concerns
     /// the attributes of earlier releases, and only the names above the bucket.
     pub is_current: bool,
-    /// Whether the settings were stored for this directory, and it has left its name and returned since. Its parent must have stayed.
-    pub is_back: bool,
     /// The keys for this name that are bound to another bucket.
     pub closed_keys: Vec<S3KeyId>,
 }
