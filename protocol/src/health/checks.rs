@@ -308,7 +308,7 @@ checks! {
     GRANTS_ORPHANED: Warning, exit EXIT_WARNING, grace 0,
         "A key has a grant on a directory that was renamed or removed.",
         "The grant is suspended until that directory is back at its path. It does not apply to another directory there, unless an \
-         upgrade from 0.4.0 is unfinished.",
+         upgrade from 0.4.0 is unfinished. A grant of its history stays suspended until you repeat it with `--history`.",
         "Find the grant with `gabion admin key list`. Restore the directory, withdraw the grant, or grant the path again to give \
          access to its present directory.";
     SCRUB_LATE: Warning, exit EXIT_WARNING, grace 0,

@@ -73,6 +73,7 @@ fn a_team_restores_its_directory_although_the_trash_has_a_former_one() {
     let written = jiff::Timestamp::now();
     operate(&cluster, "rm -r /teams/a");
     operate(&cluster, "snapshot restore /teams/a@s");
+    operate(&cluster, "admin key grant ann /teams/a --write --history --apply");
     ann.may(&cluster, "mv /teams/a/d/f /teams/a/newer");
     ann.may(&cluster, &format!("versions restore /teams/a --at {written} --delete"));
     assert_eq!(ann.may(&cluster, "cat /teams/a/d/f"), "text");

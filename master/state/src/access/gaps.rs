@@ -24,11 +24,6 @@ impl Gaps {
         GapKey { grant, last }
     }
 
-    /// Returns whether there is any.
-    pub(super) fn exist(&self, rows: &dyn Rows) -> Result<bool, RowsError> {
-        key::any(rows, &GapKey::prefix(self.0.clone()))
-    }
-
     /// Returns whether the directory was away at `revision`.
     pub(super) fn include(&self, rows: &dyn Rows, revision: u64) -> Result<bool, RowsError> {
         let from = self.ending_at(revision).encode();

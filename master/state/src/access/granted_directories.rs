@@ -87,10 +87,10 @@ pub(crate) fn store(tx: &mut Tx<'_>, holder: &Identity, mut new: KeyRestriction)
 }
 
 /// Returns the binding for a grant on `path` that `holder` gets now. Whatever had that path earlier counts as another directory, except
-/// while a former grant of `holder` worked there. The grant of a history is the operator's consent to read all of that.
+/// while a former grant of `holder` worked there.
 fn new_binding(tx: &mut Tx<'_>, path: &FsPath, holder: &str) -> Result<Binding, RowsError> {
     let (gaps, present) = (Gaps::of(path, holder), present_since(tx.rows(), path)?);
-    match present.filter(|_| history_of(path).is_none()) {
+    match present {
         Some((_, since)) => {
             let granted = tx.get(&GrantedPathKey::of(path))?.unwrap_or_default().0;
             if !matches!(granted.get(holder), Some(Binding::Bound { .. })) {
@@ -254,6 +254,10 @@ pub(crate) fn review(tx: &mut Tx<'_>, top: &FsPath) -> Result<(), RowsError> {
                 *binding = new_binding(tx, &path, name)?;
             }
             let (is_suspended, now) = (!binding.admits(directory), tx.moment().0);
+            // A history shows all that its path has held, so only an operator can resume it.
+            if is_suspended && history_of(&path).is_some() {
+                *binding = Binding::Bound { inodes: Vec::new() };
+            }
             match is_suspended {
                 // An empty path counts too, because a file can take it unnoticed. What has just left it is the granted directory.
                 true => gaps.open(tx, now + u64::from(directory.is_none()))?,
@@ -283,13 +287,9 @@ pub(super) fn was_foreign(rows: &dyn Rows, rights: &Rights, path: &FsPath, revis
 }
 
 fn has_only_foreign_grants(rows: &dyn Rows, rights: &Rights, path: &FsPath, revision: u64) -> Result<bool, RowsError> {
-    let is_foreign = |binding: &Binding, gaps: &Gaps| match binding {
-        Binding::Awaited => Ok(true),
-        Binding::Bound { .. } => gaps.include(rows, revision),
-    };
     let mut is_covered = false;
     for grant in rights.grants.iter().filter(|grant| grant.path.holds(path)) {
-        if !is_true_of_bindings(rows, rights, &grant.path, is_foreign)? {
+        if !was_away(rows, rights, &grant.path, revision)? {
             return Ok(false);
         }
         is_covered = true;
@@ -297,18 +297,13 @@ fn has_only_foreign_grants(rows: &dyn Rows, rights: &Rights, path: &FsPath, revi
     Ok(is_covered)
 }
 
-/// Returns whether the holder of `rights` has the grant on `path` through bindings that all pass `test`.
-pub(super) fn is_true_of_bindings(
-    rows: &dyn Rows,
-    rights: &Rights,
-    path: &FsPath,
-    test: impl Fn(&Binding, &Gaps) -> Result<bool, RowsError>,
-) -> Result<bool, RowsError> {
+/// Returns whether the holder of `rights` has the grant on `path` only for directories that were not there at `revision`.
+fn was_away(rows: &dyn Rows, rights: &Rights, path: &FsPath, revision: u64) -> Result<bool, RowsError> {
     let granted = key::get(rows, &GrantedPathKey::of(path))?.unwrap_or_default().0;
     let mut is_held = false;
     for holder in with_groups(rows, &rights.key)? {
         if let Some(binding) = granted.get(&holder.id) {
-            if !test(binding, &Gaps::of(path, &holder.id))? {
+            if *binding != Binding::Awaited && !Gaps::of(path, &holder.id).include(rows, revision)? {
                 return Ok(false);
             }
             is_held = true;

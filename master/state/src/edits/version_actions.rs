@@ -5,7 +5,7 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::{AttributeFilter, AuditAction, VersionAction, VersionId};
 use gabion_protocol::path::FsPath;
 
-use crate::access::{inodes, past, protection};
+use crate::access::{inodes, protection};
 use crate::cluster::retention_limit;
 use crate::features::versions::{archive, large_moves, retention, rules, succession};
 use crate::history::slot::{self, Found, Slot};
@@ -24,7 +24,7 @@ const PASSED_VERSIONS_MAX: usize = 256;
 /// Returns the file with which the precondition of `action` at `path` is compared.
 pub(crate) fn subject(tx: &Tx<'_>, path: &FsPath, action: VersionAction) -> Result<Option<Ino>, RowsError> {
     let found = match action {
-        VersionAction::Update(id) | VersionAction::Delete { id, .. } => past::find_version(tx.rows(), path, Some(id))?,
+        VersionAction::Update(id) | VersionAction::Delete { id, .. } => slot::find(tx.rows(), path, Some(id))?,
         VersionAction::AddMarker | VersionAction::AddMarkerWithoutTrash | VersionAction::CheckRetention { .. } => {
             slot::current(tx.rows(), path)?
         }
@@ -154,7 +154,7 @@ fn may_cover_file(tx: &Tx<'_>, slot: &Slot, marker: &Found) -> Result<bool, Rows
 }
 
 fn require(tx: &Tx<'_>, path: &FsPath, id: Option<VersionId>) -> Result<Found, ApplyError> {
-    Ok(past::find_version(tx.rows(), path, id)?.ok_or(VersionRefusal::NoSuchVersion)?)
+    Ok(slot::find(tx.rows(), path, id)?.ok_or(VersionRefusal::NoSuchVersion)?)
 }
 
 fn describe(tx: &Tx<'_>, found: &Found) -> Result<Outcome, ApplyError> {

@@ -74,7 +74,7 @@ fn removals_of(rows: &dyn Rows, path: &FsPath, through: Option<Ino>) -> Result<V
 
 /// Returns whether the reader of `rows` may see what went to the trash from `path`, as a part of `removal`.
 pub(crate) fn shows(rows: &dyn Rows, removal: &TrashRecord, path: &FsPath) -> Result<bool, RowsError> {
-    let is_granted = paths::allows(rows, Need::READ, &removal.path) || past::covers(rows, path, removal.revision())?;
+    let is_granted = paths::allows(rows, Need::READ, &removal.path) || past::covers(rows, path);
     Ok(is_granted && !paths::hides(rows, removal)?)
 }
 

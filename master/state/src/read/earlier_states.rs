@@ -529,7 +529,7 @@ impl Search<'_> {
             bytes: 2 * PAGE_BYTES,
         };
         let (page, end) = (
-            key_listing::list_archive(rows, (&directory, archive), &query, budget)?,
+            key_listing::list_archive(rows, archive, &query, budget)?,
             version_position(name, 0),
         );
         let mut next = page.next.filter(|next| is_below || *next < end);

@@ -1,11 +1,10 @@
 //! Finds the permissions that a directory had before it was removed, so that a restore can create it again.
 
 use gabion_protocol::ids::Ino;
-use gabion_protocol::messages::master::{AttributeFilter, Attributes, Entry, KeptIn, KeyQuery, Metadata};
+use gabion_protocol::messages::master::{Attributes, Entry, KeptIn, Metadata};
 use gabion_protocol::path::FsPath;
 
 use super::ReadError;
-use super::key_listing::{self, Budget};
 use crate::access::past;
 use crate::features::versions::directories::Remembered;
 use crate::history::slot::Slot;
@@ -13,7 +12,7 @@ use crate::namespace::symlinks::{self, FinalSymlink, PathEnd};
 use crate::namespace::{removed_directories, trashed_trees};
 use crate::store::key::{self, AttributesKey, InodeKey};
 use crate::store::reply::Refusal;
-use crate::store::rows::{Rows, RowsError};
+use crate::store::rows::Rows;
 
 pub use crate::migrate::empty_directories::list;
 
@@ -67,9 +66,7 @@ pub fn find(rows: &dyn Rows, path: &FsPath, kept_in: KeptIn, at_ms: i64) -> Resu
             if let Some(slot) = Slot::of(rows, path)? {
                 past::require_old_versions(rows, &slot)?;
                 let remembered = Remembered::at(rows, &slot)?;
-                if let Some(former) = remembered.filter(|former| former.until_ms >= at_ms || present.is_none())
-                    && !is_hidden(rows, &slot)?
-                {
+                if let Some(former) = remembered.filter(|former| former.until_ms >= at_ms || present.is_none()) {
                     let (mode, attributes) = former.permissions_at(at_ms);
                     return Ok(described(path, mode, attributes));
                 }
@@ -77,22 +74,6 @@ pub fn find(rows: &dyn Rows, path: &FsPath, kept_in: KeptIn, at_ms: i64) -> Resu
         }
     }
     present.map_or_else(unknown, describe)
-}
-
-/// Returns whether all old versions below `slot` fall into gaps of the reader's history. [`Remembered::at`] cannot tell that in a mirror,
-/// whose directories have the revisions of the other site.
-fn is_hidden(rows: &dyn Rows, slot: &Slot) -> Result<bool, RowsError> {
-    let (true, Some(twin)) = (past::has_gaps(rows, &slot.path)?, slot.archive_directory(rows)?) else {
-        return Ok(false);
-    };
-    let query = KeyQuery {
-        attributes: AttributeFilter::None.and_symlinks(),
-        limit: 1,
-        ..KeyQuery::default()
-    };
-    let (names, bytes) = (1, 0);
-    let page = key_listing::list_archive(rows, (&slot.path, twin), &query, Budget { names, bytes })?;
-    Ok(page.keys.is_empty())
 }
 
 /// Describes a directory of which only the mode and the attributes are known.

@@ -9,7 +9,6 @@
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
-use gabion_protocol::access::Reach;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{LIST_PAGE_MAX, NAME_BYTES_MAX};
 use gabion_protocol::messages::encode;
@@ -19,7 +18,6 @@ use gabion_protocol::messages::master::{
 use gabion_protocol::path::{FsPath, check_name};
 
 use super::{Place, ReadError, metadata, page_limit, resolve};
-use crate::access::{inodes, past};
 use crate::history;
 use crate::store::key::{self, AttributesKey, Dentry, DentryKey, Key as _, Revision, TotalKey};
 use crate::store::reply::Refusal;
@@ -56,25 +54,17 @@ pub fn list(rows: &dyn Rows, path: &FsPath, query: &KeyQuery, budget: Budget) ->
         rows,
         at: top.at,
         is_archive: false,
-        has_gaps: false,
     };
     Ok(list_below(tree, top.ino, query, budget)?)
 }
 
-/// As [`list`], for the directory `top` with the old versions below `path`. Each key is the position of a version, wherever that is
-/// stored.
-pub(super) fn list_archive(
-    rows: &dyn Rows,
-    (path, top): (&FsPath, Ino),
-    query: &KeyQuery,
-    budget: Budget,
-) -> Result<KeyPage, RowsError> {
+/// As [`list`], for the directory `top` in an archive of versions. Each key is the position of a version, wherever that is stored.
+pub(super) fn list_archive(rows: &dyn Rows, top: Ino, query: &KeyQuery, budget: Budget) -> Result<KeyPage, RowsError> {
     list_below(
         Tree {
             rows,
             at: None,
             is_archive: true,
-            has_gaps: past::has_gaps(rows, path)?,
         },
         top,
         query,
@@ -92,10 +82,6 @@ fn list_below(tree: Tree<'_>, top: Ino, query: &KeyQuery, budget: Budget) -> Res
         position: None,
     };
     let has_stopped = walk.start(top)?.is_break();
-    // The position may be the name of a hidden version.
-    if let Some(last) = walk.keys.last().filter(|_| tree.has_gaps) {
-        walk.position = Some(last.key.clone());
-    }
     Ok(KeyPage {
         keys: walk.keys,
         next: walk.position.filter(|_| has_stopped),
@@ -108,8 +94,6 @@ struct Tree<'a> {
     rows: &'a dyn Rows,
     at: Option<Revision>,
     is_archive: bool,
-    /// Whether the reader's history lacks some periods, so that each version needs a check.
-    has_gaps: bool,
 }
 
 /// In a directory of an archive, the names before this one are the versions of the directory's own name.
@@ -141,14 +125,6 @@ impl Tree<'_> {
         }
         let dentry = history::get(self.rows, &DentryKey::new(parent, name), self.at)?;
         Ok(dentry.filter(|dentry| dentry.directory).map(|dentry| dentry.ino))
-    }
-
-    /// Returns whether `place` is a key. A symlink or special file is one only if the `query` asks for those.
-    fn is_key(self, place: &Place, query: &KeyQuery) -> Result<bool, RowsError> {
-        Ok(
-            (!place.inode.is_symlink_or_special() || query.attributes.wants(Computed::Symlinks))
-                && (!self.has_gaps || inodes::reach(self.rows, place.ino)? == Reach::Inside),
-        )
     }
 
     fn hides(self, parent: Ino, name: &str) -> Result<bool, RowsError> {
@@ -353,9 +329,7 @@ impl Walk<'_> {
         let mut children = Children::new(self.tree, directory, prefix, after)?;
         // One more than fits the page tells whether it is the last.
         while let Some(child) = children.next(self.limit - self.keys.len() + 1, &mut self.budget.names)? {
-            // A page must not end at the name of a hidden version, so among those it goes on until it has a key.
-            let may_end = self.position.is_some() && !(self.tree.has_gaps && self.keys.is_empty());
-            let is_spent = self.budget.names == 0 && may_end;
+            let is_spent = self.budget.names == 0 && self.position.is_some();
             if is_spent
                 || self
                     .child(directory, child.dentry, &format!("{key}{}", child.name))?
@@ -399,9 +373,9 @@ impl Walk<'_> {
         ControlFlow::Continue(())
     }
 
-    /// Returns a file or directory as the key `key`, if it is one.
+    /// Returns a file or directory as the key `key`; `None` for a symlink or special file, unless the query asks for those.
     fn object(&self, place: Place, key: &str) -> Result<Option<ListedKey>, RowsError> {
-        if !self.tree.is_key(&place, self.query)? {
+        if place.inode.is_symlink_or_special() && !self.query.attributes.wants(Computed::Symlinks) {
             return Ok(None);
         }
         let (rows, name) = (self.tree.rows, last_name(key));
@@ -412,7 +386,7 @@ impl Walk<'_> {
     }
 
     fn is_marked(&self, directory: Ino) -> Result<bool, RowsError> {
-        let Some(marker) = self.query.marker_attribute.as_ref().filter(|_| !self.tree.has_gaps) else {
+        let Some(marker) = &self.query.marker_attribute else {
             return Ok(false);
         };
         let attributes = history::get(self.tree.rows, &AttributesKey(directory), self.tree.at)?;
@@ -425,11 +399,9 @@ impl Walk<'_> {
         let has_files = |directory| history::require(rows, &TotalKey(directory), at).map(|total| total.files > 0);
         // The first file usually ends the search, so a tree with files is read name by name.
         let (most, step) = match has_files(directory)? {
-            // A guess would show the name of a directory that has only hidden versions.
-            true if self.tree.has_gaps => (usize::MAX, 1),
             true if self.query.attributes.wants(Computed::Symlinks) => return Ok(true),
             true => (FILE_SEARCH_MAX, 1),
-            false if has_markers && !self.tree.has_gaps => (MARKER_SEARCH_MAX, MARKER_SEARCH_MAX),
+            false if has_markers => (MARKER_SEARCH_MAX, MARKER_SEARCH_MAX),
             false => return Ok(false),
         };
         // The search has a budget of its own, so that its answer does not depend on where the page began.
@@ -444,7 +416,7 @@ impl Walk<'_> {
             }
             for (row, dentry) in page.found {
                 if !dentry.directory {
-                    may_hold |= self.tree.is_key(&Place::read(rows, dentry.ino, at)?, self.query)?;
+                    may_hold |= !Place::read(rows, dentry.ino, at)?.inode.is_symlink_or_special();
                 } else if !self.tree.hides(directory, &row.name)? && (has_markers || has_files(dentry.ino)?) {
                     unseen.push((dentry.ino, None));
                 }

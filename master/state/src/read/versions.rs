@@ -36,12 +36,12 @@ pub fn find(
     // An old version keeps its path when a symlink takes the place of its directory.
     let is_literal = id.is_some()
         && paths::allows(rows, Need::READ, path)
-        && past::find_version(rows, path, id)?.is_some_and(|found| found.version.is_old);
+        && slot::find(rows, path, id)?.is_some_and(|found| found.version.is_old);
     let mut path = match is_literal {
         true => path.clone(),
         false => symlinks::walk(rows, path, FinalSymlink::Keep)?.path,
     };
-    let found = past::find_version(rows, &path, id)?.filter(|found| is_shown(found, filter));
+    let found = slot::find(rows, &path, id)?.filter(|found| is_shown(found, filter));
     let found = found.ok_or(VersionRefusal::NoSuchVersion)?;
     if let Some(slot) = Slot::of(rows, &path)?.filter(|_| found.version.is_old) {
         past::require_old_versions(rows, &slot)?;
@@ -111,7 +111,7 @@ pub fn list(rows: &dyn Rows, path: &FsPath, query: &KeyQuery, budget: Budget) ->
         past::require_old_versions(rows, &slot)?;
         archive = slot.archive_directory(rows)?;
     }
-    let old = archive.map(|archive| key_listing::list_archive(rows, (path, archive), query, budget));
+    let old = archive.map(|archive| key_listing::list_archive(rows, archive, query, budget));
     let old = old.transpose()?.unwrap_or_default();
     let current = match key_listing::list(rows, path, query, budget) {
         // The directory may have been removed together with its files.
@@ -187,7 +187,7 @@ fn resume<'a>(rows: &dyn Rows, directory: &FsPath, query: &'a KeyQuery) -> Resul
             .is_some_and(|rest| query.is_recursive || !rest.contains('/'))
         && !key.split('/').any(str::is_empty)
         && let Ok(path) = FsPath::parse(&format!("{directory}/{key}"))
-        && let Some(newest) = past::find_version(rows, &path, None)?
+        && let Some(newest) = slot::find(rows, &path, None)?
     {
         if newest.version.number >= after {
             resumed.passed_latest = Some(key);

@@ -112,7 +112,8 @@ then on, it can use only the directories that it has been granted. Granting the 
 again replaces the right. The grant is suspended while its directory is not at that path.
 
 With --history, the keys can also read and restore what the directory held in the snapshots, the old
-versions and the trash of the directories above it. This lasts until you withdraw it.
+versions and the trash of the directories above it. This lasts until you withdraw it, or the
+directory leaves its path.
 
 Examples:
   # Show what two keys would gain

@@ -5,14 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use gabion_protocol::access::Right;
 use gabion_protocol::hello::LEVEL_MAX;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{ATTRIBUTES_BYTES_MAX, BATCH_ROWS_MAX};
 use gabion_protocol::messages::{decode, encode};
 use gabion_protocol::path::FsPath;
 
-use crate::access::{inodes, past};
 use crate::history::lookup;
 use crate::history::slot::Slot;
 use crate::migrate::levels::Added;
@@ -28,9 +26,6 @@ const PERIODS: &str = "gabion.periods";
 /// The attribute of a twin with the extended attributes of the earlier directories, such as their ACLs **[format]**. It is a list of
 /// maps in postcard, in the order of [`PERIODS`].
 const EXTENDED: &str = "gabion.periods.extended";
-/// The attribute of a twin with the [`Departures`] of its last directory, and then those of the earlier ones in the order of [`PERIODS`]
-/// **[format]**. It is a list in postcard.
-const DEPARTURES: &str = "gabion.periods.departures";
 /// The most earlier directories that a twin tells apart.
 const EARLIER_MAX: usize = 16;
 /// The bit of a directory's mode that protects its entries from other users.
@@ -38,13 +33,9 @@ const STICKY: u32 = 0o1000;
 /// The most entries of a departing tree that are searched for directories.
 const ENTRIES_MAX: usize = 10 * BATCH_ROWS_MAX;
 
-/// The revisions at which the first and the last directory with some permissions have left their path. Zero stands for an unknown one.
-type Departures = [u64; 2];
-
 /// The permissions that a path had before those of its last directory.
 struct Earlier {
     until_ms: i64,
-    departures: Departures,
     mode: u32,
     owner: String,
     group: String,
@@ -52,18 +43,8 @@ struct Earlier {
 }
 
 impl Earlier {
-    fn into_attributes(self) -> Attributes {
-        Attributes {
-            owner: self.owner,
-            group: self.group,
-            extended: self.extended,
-            ..Attributes::default()
-        }
-    }
-
     /// Extends these permissions back over an `older` period, and withdraws all access that this did not give.
     fn absorb(&mut self, older: &Self) {
-        self.departures[0] = older.departures[0];
         self.mode = ((self.mode ^ STICKY) & (older.mode ^ STICKY)) ^ STICKY;
         if (&self.owner, &self.group, &self.extended) != (&older.owner, &older.group, &older.extended) {
             self.mode &= 0o700;
@@ -82,41 +63,15 @@ pub(crate) struct Remembered {
     attributes: Attributes,
     /// When the last directory left the path.
     pub(crate) until_ms: i64,
-    departures: Departures,
     /// The oldest comes first.
     earlier: Vec<Earlier>,
 }
 
 impl Remembered {
-    /// Returns what is known about the directories that were at `slot`, without those that are foreign to the reader of `rows`.
+    /// Returns what is known about the directory that was at `slot`.
     pub(crate) fn at(rows: &dyn Rows, slot: &Slot) -> Result<Option<Self>, RowsError> {
-        let twin = slot.archive_directory(rows)?;
-        let Some(mut all) = twin.map_or(Ok(None), |twin| Self::of(rows, twin))? else {
-            return Ok(None);
-        };
-        // An archive within a grant has moved with the granted directory.
-        if inodes::allows(rows, slot.root, Right::Read)? {
-            return Ok(Some(all));
-        }
-        let is_foreign = |[first, last]: Departures| -> Result<bool, RowsError> {
-            Ok(past::is_foreign(rows, &slot.path, first)? && past::is_foreign(rows, &slot.path, last)?)
-        };
-        for one in std::mem::take(&mut all.earlier) {
-            if !is_foreign(one.departures)? {
-                all.earlier.push(one);
-            }
-        }
-        if !is_foreign(all.departures)? {
-            return Ok(Some(all));
-        }
-        let mut earlier = all.earlier;
-        Ok(earlier.pop().map(|last| Self {
-            mode: last.mode,
-            until_ms: last.until_ms,
-            departures: last.departures,
-            attributes: last.into_attributes(),
-            earlier,
-        }))
+        slot.archive_directory(rows)?
+            .map_or(Ok(None), |twin| Self::of(rows, twin))
     }
 
     fn of(rows: &dyn Rows, twin: Ino) -> Result<Option<Self>, RowsError> {
@@ -131,7 +86,6 @@ impl Remembered {
                 .map(|[until, mode, owner, group]: &[&str; 4]| {
                     Some(Earlier {
                         until_ms: until.parse().ok()?,
-                        departures: [0; 2],
                         mode: mode.parse::<u32>().ok()? & 0o7777,
                         owner: (*owner).to_owned(),
                         group: (*group).to_owned(),
@@ -146,21 +100,11 @@ impl Remembered {
         let Some((until_ms, mut earlier)) = periods else {
             return Ok(None);
         };
-        let mut departures = [0; 2];
-        if lookup::level(rows)? >= LEVEL_MAX {
-            let mut take = |name: &str| attributes.extended.remove(name).unwrap_or_default();
-            for (one, extended) in earlier
-                .iter_mut()
-                .zip(decode::<Vec<_>>(&take(EXTENDED)).unwrap_or_default())
-            {
+        if lookup::level(rows)? >= LEVEL_MAX
+            && let Some(bytes) = attributes.extended.remove(EXTENDED)
+        {
+            for (one, extended) in earlier.iter_mut().zip(decode::<Vec<_>>(&bytes).unwrap_or_default()) {
                 one.extended = extended;
-            }
-            let mut stored = decode::<Vec<Departures>>(&take(DEPARTURES))
-                .unwrap_or_default()
-                .into_iter();
-            departures = stored.next().unwrap_or_default();
-            for (one, departures) in earlier.iter_mut().zip(stored) {
-                one.departures = departures;
             }
         }
         let mode = key::require(rows, &InodeKey(twin))?.mode;
@@ -168,7 +112,6 @@ impl Remembered {
             mode,
             attributes,
             until_ms,
-            departures,
             earlier,
         }))
     }
@@ -176,7 +119,21 @@ impl Remembered {
     /// Returns the mode and the attributes of the first directory that left the path at `at_ms` or later, or else of the last one.
     pub(crate) fn permissions_at(self, at_ms: i64) -> (u32, Attributes) {
         match self.earlier.into_iter().find(|earlier| earlier.until_ms >= at_ms) {
-            Some(earlier) => (earlier.mode, earlier.into_attributes()),
+            Some(Earlier {
+                mode,
+                owner,
+                group,
+                extended,
+                ..
+            }) => (
+                mode,
+                Attributes {
+                    owner,
+                    group,
+                    extended,
+                    ..Attributes::default()
+                },
+            ),
             None => (self.mode, self.attributes),
         }
     }
@@ -208,7 +165,7 @@ pub(crate) fn remember(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, inode: &Inode) 
 fn stamp(tx: &mut Tx<'_>, directory: Ino, twin: Ino) -> Result<(), RowsError> {
     let mode = tx.require(&InodeKey(directory))?.mode;
     let mut attributes = tx.get(&AttributesKey(directory))?.unwrap_or_default().without_s3();
-    let (mut earlier, mut departures) = (Vec::new(), [tx.moment().0; 2]);
+    let mut earlier = Vec::new();
     if let Some(old) = Remembered::of(tx.rows(), twin)? {
         let Attributes {
             owner, group, extended, ..
@@ -218,14 +175,11 @@ fn stamp(tx: &mut Tx<'_>, directory: Ino, twin: Ino) -> Result<(), RowsError> {
         if has_others || (old.mode, &owner, &group) != (mode, &attributes.owner, &attributes.group) {
             earlier.push(Earlier {
                 until_ms: old.until_ms,
-                departures: old.departures,
                 mode: old.mode,
                 owner,
                 group,
                 extended: if tx.is_upgraded() { extended } else { BTreeMap::new() },
             });
-        } else {
-            departures[0] = old.departures[0];
         }
     }
     if earlier.len() > EARLIER_MAX {
@@ -236,18 +190,10 @@ fn stamp(tx: &mut Tx<'_>, directory: Ino, twin: Ino) -> Result<(), RowsError> {
         .iter()
         .map(|one| format!("{}\0{}\0{}\0{}\0", one.until_ms, one.mode, one.owner, one.group));
     let periods = format!("{}\0{}", tx.client_clocks().wall_ms, String::from_iter(fields));
-    let mut added = vec![(PERIODS, periods.into_bytes())];
-    if tx.is_upgraded() {
-        let all = [departures].into_iter().chain(earlier.iter().map(|one| one.departures));
-        added.push((DEPARTURES, encode(&Vec::from_iter(all))));
-    }
-    let added_bytes: usize = added.iter().map(|(name, value)| name.len() + value.len()).sum();
-    if attributes.bytes() + added_bytes > ATTRIBUTES_BYTES_MAX {
+    if attributes.bytes() + PERIODS.len() + periods.len() > ATTRIBUTES_BYTES_MAX {
         attributes.extended.clear();
     }
-    for (name, value) in added {
-        attributes.extended.insert(name.to_owned(), value);
-    }
+    attributes.extended.insert(PERIODS.to_owned(), periods.into_bytes());
     if earlier.iter().any(|one| !one.extended.is_empty()) {
         let bytes = encode(&Vec::from_iter(earlier.iter().map(|one| &one.extended)));
         if attributes.bytes() + EXTENDED.len() + bytes.len() <= ATTRIBUTES_BYTES_MAX {

@@ -3,7 +3,7 @@
 
 use gabion_protocol::access::history_path;
 use gabion_protocol::limits::VERSIONED_MOVE_ENTRIES_MAX;
-use gabion_protocol::messages::master::{AttributeChange, HistoryPart, KeptIn, KeyChange};
+use gabion_protocol::messages::master::{AttributeChange, KeptIn, KeyChange};
 
 use super::*;
 
@@ -456,7 +456,7 @@ fn an_inode_tells_the_removals_of_one_millisecond_apart() {
 }
 
 #[test]
-fn a_history_lacks_a_directory_that_had_the_path_after_the_grant() {
+fn a_history_waits_for_an_operator_once_its_directory_has_left_the_path() {
     let mut world = World::new();
     world.reach(6);
     world.change("/v", VersionChange::Enable).unwrap();
@@ -500,66 +500,33 @@ fn a_history_lacks_a_directory_that_had_the_path_after_the_grant() {
     swap(&mut world, [("/v/away", "/v/d"), ("/away", "/p")]);
     work(&mut world, "later");
 
-    let mut query = KeyQuery {
-        limit: 1,
-        is_recursive: false,
-        ..KeyQuery::default()
-    };
-    let mut listed = Vec::new();
-    while listed.is_empty() || query.after.is_some() {
-        let list = |rows: &dyn Rows| read::versions::list(rows, &path("/v/d"), &query, UNLIMITED).unwrap();
-        let page = world.machine.read_as("guest", list);
-        assert!(!format!("{page:?}").contains("stranger"), "{page:?}");
-        listed.extend(page.versions);
-        query.after = page.next;
-    }
-    let is_remembered = |at: String| {
-        let find = |rows: &dyn Rows| read::former_directories::find(rows, &path(&at), KeptIn::Versions, 0).is_ok();
-        world.machine.read_as("guest", find)
-    };
-    let reads_by_number = |at: String| {
-        let (path, at_ms) = (path(&at), None);
-        let trashed = read::trashed(&world.machine.rows, &TrashRef::Within { path, at_ms });
-        let ino = trashed.unwrap().id.ino;
-        world.machine.read_as("guest", |rows| read::inode(rows, ino).is_ok())
-    };
-    let has_history = |at: String| {
-        let mut next = Some(HistoryPart::Snapshots(None));
-        while let Some(part) = next {
-            let page = world.machine.read_as("guest", |rows| {
-                read::earlier_states::page(rows, &path(&at), None, &part)
-            });
-            let (_, page) = page.unwrap();
-            if !page.states.is_empty() {
-                return true;
-            }
-            next = page.next;
-        }
-        false
-    };
-    for team in ["earlier", "own", "stranger", "later"] {
-        let (file, expected) = (format!("/v/d/{team}"), team != "stranger");
+    let traces = |world: &World, team: &str| {
+        let (file, trashed) = (format!("/v/d/{team}"), path(&format!("/p/d/{team}")));
         let (_, oldest) = world.ids().into_iter().rfind(|(at, _)| *at == file).unwrap();
-        let found = [
-            world.guest_reads(&path(&format!("/v/.snapshot/{team}/d/{team}"))),
-            world.guest_reads(&path(&format!("/v/d/.snapshot/{team}/{team}"))),
-            world.guest_reads(&world.stored_at(&file, oldest)),
-            listed.iter().any(|version| version.key == team),
-            has_history(file),
-            has_history(format!("/p/d/{team}")),
-            listed.iter().any(|version| version.key == format!("{team}-below/")),
-            is_remembered(format!("/v/d/{team}-below")),
-            reads_by_number(format!("/p/d/{team}")),
-        ];
-        assert_eq!(found, [expected; 9], "{team}");
+        let (listed, below) = (path("/v/d"), path(&format!("/v/d/{team}-below")));
+        let within = TrashRef::Within {
+            path: trashed,
+            at_ms: None,
+        };
+        let ino = read::trashed(&world.machine.rows, &within).unwrap().id.ino;
+        world.machine.read_as("guest", |rows| {
+            [
+                world.guest_reads(&path(&format!("/v/.snapshot/{team}/d/{team}"))),
+                world.guest_reads(&path(&format!("/v/d/.snapshot/{team}/{team}"))),
+                world.guest_reads(&world.stored_at(&file, oldest)),
+                read::versions::list(rows, &listed, &KeyQuery::default(), UNLIMITED).is_ok(),
+                read::former_directories::find(rows, &below, KeptIn::Versions, 0).is_ok(),
+                read::inode(rows, ino).is_ok(),
+            ]
+        })
+    };
+    assert!(world.guest_reads(&path("/v/d/own")));
+    assert_eq!(traces(&world, "stranger"), [false; 6]);
+    for at in ["/v/d", "/p/d"] {
+        world.machine.change_keys(grant_history(at));
     }
-    assert!(!world.guest_reads(&path("/v/.versions/d")));
-    for (team, result) in [("stranger", Err(ErrorCode::NotFound)), ("earlier", Ok(()))] {
-        world.use_key("guest");
-        assert_eq!(
-            world.restore_within(&format!("/p/d/{team}"), "/p/d/back").map(drop),
-            result
-        );
+    for team in ["earlier", "own", "stranger", "later"] {
+        assert_eq!(traces(&world, team), [true; 6], "{team}");
     }
     world.machine.check();
 }
@@ -618,131 +585,4 @@ fn a_grant_shows_nothing_that_an_earlier_directory_has_left() {
         );
         world.machine.check();
     }
-}
-
-#[test]
-fn a_history_lacks_a_file_that_had_the_path_after_the_grant() {
-    let mut world = World::new();
-    world.reach(6);
-    world.put("/p/d/own", b"x").unwrap();
-    for change in [grant("guest", "/p/d", Right::Write), grant_history("/p/d")] {
-        world.machine.change_keys(change);
-    }
-    let snapshot = |world: &mut World, name: &str| {
-        let (path, name) = (path("/p"), name.to_owned());
-        world.run(ClientCommand::CreateSnapshot { path, name }).unwrap();
-    };
-    snapshot(&mut world, "before");
-    world.run(rename("/p/d", "/away", false)).unwrap();
-    world.put("/p/d", b"x").unwrap();
-    snapshot(&mut world, "during");
-    world.run(remove("/p/d", false)).unwrap();
-    world.run(rename("/away", "/p/d", false)).unwrap();
-    snapshot(&mut world, "after");
-    let places = ["before/d/own", "during/d", "after/d/own"];
-    let found = places.map(|at| world.guest_reads(&path(&format!("/p/.snapshot/{at}"))));
-    assert_eq!(found, [true, false, true]);
-}
-
-/// Returns a world in which `guest` has the history of `/v/d`, and `stranger` has had that path for a while.
-fn after_stranger(stranger: impl FnOnce(&mut World)) -> World {
-    let mut world = World::new();
-    world.reach(6);
-    world.change("/v", VersionChange::Enable).unwrap();
-    world.home("/v/d", 0o755, "own");
-    for change in [grant("guest", "/v/d", Right::Write), grant_history("/v/d")] {
-        world.machine.change_keys(change);
-    }
-    world.home("/v/d/shared", 0o750, "own");
-    for at in ["/v/d/shared/f", "/v/d/shared"] {
-        world.run(remove(at, false)).unwrap();
-    }
-    world.run(rename("/v/d", "/v/away", false)).unwrap();
-    stranger(&mut world);
-    world.run(rename("/v/away", "/v/d", false)).unwrap();
-    world.machine.check();
-    world
-}
-
-fn visit(world: &mut World) {
-    for at in ["/v/d", "/v/d/a-secret", "/v/d/shared"] {
-        world.home(at, 0o711, "stranger");
-    }
-    world.wall_ms += 1;
-    world.run(rename("/v/d", "/v/gone", false)).unwrap();
-}
-
-#[test]
-fn a_history_lacks_the_permissions_of_a_strangers_directory_with_the_same_name() {
-    let world = after_stranger(visit);
-    assert_eq!(
-        world.former("/v/d/shared", KeptIn::Versions, world.wall_ms),
-        owned(0o711, "stranger")
-    );
-    for (at, mode) in [("/v/d", 0o755), ("/v/d/shared", 0o750)] {
-        for at_ms in [0, world.wall_ms] {
-            let find = |rows: &dyn Rows| read::former_directories::find(rows, &path(at), KeptIn::Versions, at_ms);
-            let found = world.machine.read_as("guest", find).unwrap();
-            assert_eq!((found.entry.mode, found.attributes.owner.as_str()), (mode, "own"));
-        }
-    }
-}
-
-#[test]
-fn a_listing_of_versions_does_not_stop_at_a_strangers_name() {
-    let world = after_stranger(visit);
-    let mut query = KeyQuery {
-        is_recursive: true,
-        ..KeyQuery::default()
-    };
-    let (budget, mut listed) = (Budget { names: 1, ..UNLIMITED }, Vec::new());
-    loop {
-        let list = |rows: &dyn Rows| read::versions::list(rows, &path("/v/d"), &query, budget).unwrap();
-        let page = world.machine.read_as("guest", list);
-        assert!(!format!("{page:?}").contains("secret"), "{page:?}");
-        listed.extend(page.versions);
-        query.after = page.next;
-        if query.after.is_none() {
-            break;
-        }
-    }
-    assert!(listed.iter().any(|version| version.key == "shared/f"));
-}
-
-#[test]
-fn a_guess_at_a_strangers_name_gets_the_same_answer_as_any_other() {
-    let mut world = after_stranger(visit);
-    let (_, id) = world
-        .ids()
-        .into_iter()
-        .rfind(|(at, _)| at == "/v/d/a-secret/f")
-        .unwrap();
-    world.use_key("guest");
-    let [right, wrong] = ["a-secret", "a-guess"].map(|name| {
-        let (file, twin) = (format!("/v/d/{name}/f"), format!("/v/.versions/d/{name}"));
-        let answers = world.machine.read_as("guest", |rows| {
-            let find = |id| read::versions::find(rows, &path(&file), id, &AttributeFilter::None).map(drop);
-            [find(None), find(Some(id)), read::stat(rows, &path(&twin)).map(drop)]
-        });
-        let deleted = world.delete(&file, id, false).map(drop);
-        format!("{answers:?} {deleted:?}").replace(name, "")
-    });
-    assert_eq!(right, wrong);
-    let newest = |rows: &dyn Rows| read::versions::find(rows, &path("/v/d/shared/f"), None, &AttributeFilter::None);
-    assert!(world.machine.read_as("guest", newest).is_ok());
-}
-
-#[test]
-fn a_file_that_had_the_granted_path_has_no_versions_for_the_key() {
-    let world = after_stranger(|world| {
-        world.put("/v/d", b"x").unwrap();
-        world.run(remove("/v/d", false)).unwrap();
-    });
-    let find = |rows: &dyn Rows, at: &str| {
-        let found = read::versions::find(rows, &path(at), None, &AttributeFilter::None);
-        format!("{:?}", found.map(drop))
-    };
-    let [file, missing] = ["/v/d", "/v/d/missing"].map(|at| world.machine.read_as("guest", |rows| find(rows, at)));
-    assert_eq!(file, missing);
-    assert_eq!(find(&world.machine.rows, "/v/d"), "Ok(())");
 }
