@@ -17,8 +17,8 @@ use crate::history::{self, last_states, lookup};
 use crate::namespace::snapshot_search::Trace;
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::store::key::{
-    self, AttributesKey, Dentry, DentryKey, Inode, InodeKey, Key as _, LastHolder, LastHolderKey, LastState,
-    LastStateKey, Parent, Revision, TrashKey, TrashRecord,
+    self, AttributesKey, Dentry, DentryKey, FormerPlace, Inode, InodeKey, Key as _, LastHolder, LastHolderKey,
+    LastState, LastStateKey, Parent, Revision, TrashKey, TrashRecord,
 };
 use crate::store::reply::Refusal;
 use crate::store::rows::{Rows, RowsError};
@@ -242,8 +242,13 @@ impl Sides {
         subject: Ino,
     ) -> Result<(), RowsError> {
         let mut seen = BTreeSet::from([subject]);
+        let mut searched = BTreeSet::new();
+        for (place, _) in earlier.iter().filter(|(place, _)| place.at.is_some()) {
+            searched.insert((place.inode.parent.ino, place.inode.parent.name.clone()));
+        }
         while let Some((place, last_place)) = earlier.pop() {
-            let Some(holders) = successors(rows, &place, last_place)?.filter(|_| seen.len() <= SUCCESSORS_MAX) else {
+            let holders = successors(rows, &place, last_place, &mut searched)?;
+            let Some(holders) = holders.filter(|_| seen.len() <= SUCCESSORS_MAX) else {
                 let (mode, only_owner) = (OUTSIDE_MODE, Guard::only(&self.own.owner));
                 self.now.push((Parent::NOWHERE, Guard { mode, ..only_owner }));
                 break;
@@ -428,20 +433,25 @@ fn unknown(owner: &str) -> Closed {
 }
 
 /// Returns the files that have taken a name of `place`. `last_place` is where its inode was when it was deleted. Returns `None` if
-/// its directory has moved so often that such a file may have gone unnoticed.
+/// its directory has moved so often that such a file may have gone unnoticed. `searched` collects the names that have led to files.
 ///
 /// Editors save a file as a new inode, and some rename the old one first. Users still expect a `chmod` to protect the earlier states.
 fn successors(
     rows: &dyn Rows,
     place: &Place,
     last_place: Option<(Ino, String)>,
+    searched: &mut BTreeSet<(Ino, String)>,
 ) -> Result<Option<Vec<LastHolder>>, RowsError> {
     let (inode, mut names) = (&place.inode, BTreeSet::from_iter(last_place));
     if place.at.is_some() {
         names.insert((inode.parent.ino, inode.parent.name.clone()));
+        searched.extend(names.iter().cloned());
         return holders(rows, &names).map(Some);
     }
-    let (removal, former) = (key::get(rows, &TrashKey(place.ino))?, inode.former_names().last());
+    let (removal, former) = (
+        key::get(rows, &TrashKey(place.ino))?,
+        name_before_removal(inode, searched),
+    );
     let departed = removal
         .as_ref()
         .map(|removal| trail::departed_successors(rows, removal));
@@ -468,6 +478,7 @@ fn successors(
         paths.extend(known.into_iter().filter(|known| known.path != path));
         paths.push(FormerName { path, until });
     }
+    searched.extend(names.iter().cloned());
     let mut found = holders(rows, &names)?;
     if found.is_empty() {
         // The name is free, so its last file is the newest one in the trash or among the versions, or it has become a backup.
@@ -503,6 +514,18 @@ fn successors(
     found.extend(holders(rows, &namesakes)?);
     found.extend(departed);
     Ok(Some(found))
+}
+
+/// Returns the name from which `inode` was last renamed, if it may have been moved aside for a successor.
+///
+/// A file that has ended under one of the `searched` names follows the earlier state only since it has come there. Whatever has taken its
+/// former name is unrelated to that state, unless the rename has made a backup.
+fn name_before_removal<'a>(inode: &'a Inode, searched: &BTreeSet<(Ino, String)>) -> Option<&'a FormerPlace> {
+    inode.former_names().last().filter(|former| {
+        inode.place().is_none_or(|(directory, name)| {
+            name.strip_suffix('~') == former.path.name() || !searched.contains(&(directory, name.to_owned()))
+        })
+    })
 }
 
 /// Returns the files that have `names`, or that have left them last.

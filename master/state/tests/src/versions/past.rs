@@ -238,6 +238,33 @@ fn the_past_of_a_saved_file_stays_closed_whatever_becomes_of_the_new_inode() {
 }
 
 #[test]
+fn a_snapshot_is_not_guarded_by_the_place_from_which_a_file_has_come() {
+    for is_successor in [false, true] {
+        let mut world = World::unversioned();
+        let save = |world: &mut World, at: &str| {
+            world.put(at, b"x").unwrap();
+            world.set_access(at, 0o644, "ann");
+        };
+        save(&mut world, "/v/other");
+        if is_successor {
+            save(&mut world, "/v/f");
+            world.take_snapshot("/v", "s");
+            world.run(remove("/v/f", false)).unwrap();
+        }
+        world.run(rename("/v/other", "/v/f", false)).unwrap();
+        if !is_successor {
+            world.take_snapshot("/v", "s");
+        }
+        world.put("/v/other", b"unrelated").unwrap();
+        world.set_access("/v/other", 0o600, "bob");
+        world.act("/v/f", EditAction::MoveToTrash).unwrap();
+        let past = world.found(&path("/v/.snapshot/s/f")).past.unwrap();
+        assert_eq!(past.entries, [], "{is_successor}");
+        world.machine.check();
+    }
+}
+
+#[test]
 fn the_trash_follows_a_saved_file_that_has_left_its_path() {
     let save = |world: &mut World, at: &str| {
         world.put(at, b"x").unwrap();
