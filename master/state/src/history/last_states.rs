@@ -59,10 +59,16 @@ pub(super) fn remember_deleted(tx: &mut Tx<'_>) -> Result<(), RowsError> {
 /// Stores the files whose names the command frees, if a snapshot has an earlier file there.
 pub(super) fn remember_holders(tx: &mut Tx<'_>) -> Result<(), RowsError> {
     for entry in deleted_keys::<DentryKey>(tx) {
-        let Some((earlier, _)) = first_in_history(tx.base(), &entry)? else {
+        let Some(Dentry { ino, .. }) = key::get(tx.base(), &entry)?.filter(|dentry| !dentry.directory) else {
             continue;
         };
-        let Some(Dentry { ino, .. }) = key::get(tx.base(), &entry)?.filter(|dentry| !dentry.directory) else {
+        // The previous record can outlast the snapshot that has needed it. It must not pass for a successor of this file.
+        let (parent, name) = (entry.parent, entry.name.clone());
+        let row = LastHolderKey { parent, name };
+        if let Some((previous, _)) = first_in_history(tx.rows(), &row)? {
+            tx.delete(&previous);
+        }
+        let Some((earlier, _)) = first_in_history(tx.base(), &entry)? else {
             continue;
         };
         // The earlier file may only be waiting to be pruned.
@@ -74,11 +80,6 @@ pub(super) fn remember_holders(tx: &mut Tx<'_>) -> Result<(), RowsError> {
             Some(inode) => Some(state_of(tx.rows(), ino, &inode)?),
             None => Some(state_of(tx.base(), ino, &key::require(tx.base(), &InodeKey(ino))?)?),
         };
-        let DentryKey { parent, name } = entry;
-        let row = LastHolderKey { parent, name };
-        if let Some((previous, _)) = first_in_history(tx.rows(), &row)? {
-            tx.delete(&previous);
-        }
         remember(tx, &row, &LastHolder { ino, removed });
     }
     Ok(())

@@ -238,6 +238,30 @@ fn the_past_of_a_saved_file_stays_closed_whatever_becomes_of_the_new_inode() {
 }
 
 #[test]
+fn a_snapshot_is_not_guarded_by_a_file_that_had_its_name_earlier() {
+    let mut world = World::unversioned();
+    // This keeps the record of the file that leaves the name, although it has no file there.
+    world.take_snapshot("/v", "first");
+    world.put("/v/f", b"1").unwrap();
+    world.take_snapshot("/v", "removed");
+    world.put("/v/f", b"2").unwrap();
+    world.run(rename("/v/f", "/v/other", false)).unwrap();
+    world.set_access("/v/other", 0o600, "bob");
+    let removal = ClientCommand::RemoveSnapshot {
+        path: path("/v"),
+        name: "removed".to_owned(),
+    };
+    world.run(removal).unwrap();
+    world.wait(2 * DAY_MS);
+    world.put("/v/f", b"3").unwrap();
+    world.take_snapshot("/v", "s");
+    world.run(remove("/v/f", false)).unwrap();
+    let past = world.found(&path("/v/.snapshot/s/f")).past.unwrap();
+    assert_eq!(past.entries, []);
+    world.machine.check();
+}
+
+#[test]
 fn a_snapshot_is_not_guarded_by_the_place_from_which_a_file_has_come() {
     for is_successor in [false, true] {
         let mut world = World::unversioned();
