@@ -38,11 +38,7 @@ pub(crate) struct Known {
     facts: &'static [&'static str],
 }
 
-pub(crate) const ALL: &[Known] = &[Known {
-    name: "a restore gives a readable file without an owner one that it has never had",
-    breach: Breach::WrongPermissions,
-    facts: &["restore", "only the first owner of a readable file is wrong"],
-}];
+pub(crate) const ALL: &[Known] = &[];
 
 /// Fails the seed, unless this failure is known.
 #[track_caller]

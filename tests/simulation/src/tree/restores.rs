@@ -284,12 +284,9 @@ impl Restore<'_> {
                     .any(|last| shown(last) == shown(node) || last.is_ownerless && shown(old) == shown(node)),
                 false => shown(old) == shown(node),
             };
-            let access_fits = least & !node.mode() == 0 && acl_fits;
-            if !access_fits || !owner_fits {
-                let is_first = access_fits && old.content.is_some() && old.is_ownerless && old.mode() & 0o004 != 0;
-                let fact = is_first.then_some("only the first owner of a readable file is wrong");
+            if least & !node.mode() != 0 || !acl_fits || !owner_fits {
                 let details = format!("{path:.30} is {node:?} after {choice:?}, but was {old:?}, and last {last:?}");
-                known::report(Breach::WrongPermissions, &known::with(facts, fact), details);
+                known::report(Breach::WrongPermissions, facts, details);
             }
         }
     }
