@@ -164,7 +164,7 @@ impl Directory {
         }
         let has = |part: &str| self.join(part).join("CURRENT").exists();
         let missing = match (has(crate::LOG_DIR), has(crate::STATE_DIR)) {
-            (true, true) if wal::is_missing(&self.join(crate::LOG_DIR)) => "raft/*.log",
+            (true, true) if wal::is_missing(&self.join(crate::LOG_DIR)) => "the content of raft/*.log",
             (true, true) => return Ok(()),
             (false, true | false) => "raft/",
             (true, false) => "state/",

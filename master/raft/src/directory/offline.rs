@@ -85,7 +85,7 @@ pub fn verify(
     let log_dir = dir.join(crate::LOG_DIR);
     let log = ReadOnlyLog::open(&log_dir)?;
     if wal::is_missing(&log_dir) {
-        let why = "its files *.log, which hold the latest changes, are missing";
+        let why = "its files *.log, which hold the latest changes, are missing or empty";
         return Err(StoreError::damaged(log_dir, why).into());
     }
     let (mut first, mut entries, mut commands) = (None, 0, 0);

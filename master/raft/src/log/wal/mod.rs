@@ -20,13 +20,16 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use gabion_protocol::{record_files, wal_tail};
+use gabion_protocol::{durable, record_files, wal_tail};
 use rocksdb::{DB, DBRecoveryMode, Options, WriteBatch, WriteOptions};
 
 use self::records::Flaw;
 use self::stamp::Stamp;
 use crate::log::chain::LogError;
 use crate::space::Space;
+
+/// While this file exists, some file of the WAL has content **[format]**. Only opening the database discards them all.
+const FILLED: &str = "filled";
 
 /// Opens the database in `dir`. It recycles its files if it has a [`Stamp`], with which every write must then begin.
 ///
@@ -38,6 +41,10 @@ pub(super) fn open(dir: &Path, options: &Options) -> Result<(DB, Option<Stamp>),
     } else {
         // This comes first, because opening for writing destroys the evidence.
         open_trimming_tail(dir, || open_read_only(dir))?;
+    }
+    let removed = durable::if_present(fs::remove_file(dir.join(FILLED))).map_err(error(dir))?;
+    if removed.is_some() {
+        durable::sync_dir(dir).map_err(error(dir))?;
     }
     let (stamp, mut options) = (Stamp::read(dir)?, options.clone());
     if stamp.is_some() {
@@ -116,10 +123,24 @@ pub(crate) fn write_synced(db: &DB, batch: &WriteBatch, space: Option<&Space>) -
     space.map_or_else(write, |space| space.retry_when_full(write))
 }
 
-/// Returns whether the database in `dir` has no file of the WAL. Once it has been opened, it always has one, but RocksDB would open it
-/// without the changes since its last flush.
+/// Returns whether the files of the WAL in `dir` were deleted or emptied, as a cleanup of `*.log` does. RocksDB would open such a
+/// database without the changes since its last flush.
 pub(crate) fn is_missing(dir: &Path) -> bool {
-    files(dir).is_ok_and(|files| files.is_empty())
+    files(dir).is_ok_and(|files| files.is_empty() || dir.join(FILLED).exists() && are_empty(&files))
+}
+
+/// Records that the WAL in `dir` has content, if it does. Its files must be recycled, so that they keep some.
+pub(super) fn mark_filled(dir: &Path) -> io::Result<()> {
+    match are_empty(&files(dir)?) {
+        true => Ok(()),
+        false => durable::replace_file(&dir.join(FILLED), b"", 0o600),
+    }
+}
+
+fn are_empty(files: &[(u64, PathBuf)]) -> bool {
+    files
+        .iter()
+        .all(|(_, path)| path.metadata().is_ok_and(|file| file.len() == 0))
 }
 
 /// Returns the numbers and paths of the WAL's files in `dir`, oldest first.

@@ -805,21 +805,25 @@ async fn one_master_alone_works_and_refuses_a_damaged_log() {
 }
 
 #[gabion_simulated_kernel::test]
-async fn a_master_whose_log_files_were_deleted_does_not_start() {
-    let mut cluster = Cluster::start(1).await;
-    cluster.propose_many(0..20).await;
-    cluster.kill(1).await;
-    for entry in std::fs::read_dir(cluster.path(1).join(LOG_DIR)).unwrap() {
-        let path = entry.unwrap().path();
-        if path.extension().is_some_and(|extension| extension == "log") {
-            std::fs::remove_file(path).unwrap();
+async fn a_master_whose_log_files_were_deleted_or_emptied_does_not_start() {
+    for deletes in [true, false] {
+        let mut cluster = Cluster::start(1).await;
+        cluster.propose_many(0..20).await;
+        cluster.kill(1).await;
+        for entry in std::fs::read_dir(cluster.path(1).join(LOG_DIR)).unwrap() {
+            let path = entry.unwrap().path();
+            match path.extension().is_some_and(|extension| extension == "log") {
+                true if deletes => std::fs::remove_file(path).unwrap(),
+                true => std::fs::write(path, b"").unwrap(),
+                false => {}
+            }
         }
+        let refused = cluster.run(1).await.unwrap_err();
+        assert!(refused.to_string().contains("raft/*.log is missing"), "{refused}");
+        // The refused start has left the evidence in place.
+        let defect = offline::verify(&cluster.path(1), |_, _| Ok(()), |_| Ok(())).unwrap_err();
+        assert!(defect.to_string().contains("*.log"), "{defect}");
     }
-    let refused = cluster.run(1).await.unwrap_err();
-    assert!(refused.to_string().contains("raft/*.log is missing"), "{refused}");
-    // The refused start has left the evidence in place.
-    let defect = offline::verify(&cluster.path(1), |_, _| Ok(()), |_| Ok(())).unwrap_err();
-    assert!(defect.to_string().contains("*.log"), "{defect}");
 }
 
 #[gabion_simulated_kernel::test]

@@ -19,8 +19,8 @@ use gabion_protocol::ids::Ino;
 pub use row_key::RowKey;
 
 /// What an operator should do about a master whose directory cannot be used any more.
-pub const REPLACE_MASTER_HELP: &str =
-    "replace this master with a new one that has an empty directory and a new id (see `gabion admin raft add --help`)";
+pub const REPLACE_MASTER_HELP: &str = "replace this master with a new one that has an empty directory and a new id (see `gabion admin raft add --help`), or restore a \
+     backup if it is the only one";
 
 /// A failure of the store below the state machine. It is final: the process that meets it must stop.
 #[derive(Debug, thiserror::Error)]
