@@ -7,7 +7,7 @@ use gabion_client::procedures::Control;
 use gabion_client::procedures::parts::find;
 pub(crate) use gabion_client::procedures::parts::is_absent;
 use gabion_client::terminal::{Failure, show_events};
-use gabion_client::{Client, Config, Error, Operator};
+use gabion_client::{AttributeFilter, Client, Config, Error, Ino, Operator, Page};
 use gabion_protocol::FsPath;
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::messages::master::Entry;
@@ -72,7 +72,7 @@ impl Context {
     }
 
     /// Passes the entries of `directory` to `take` in name order, and holds one page of them at a time. Fails if a page
-    /// cannot be read, or `take` fails.
+    /// cannot be read, or `take` fails. People must be able to look around even if their key has lost a grant.
     pub(crate) async fn list(
         &self,
         directory: &FsPath,
@@ -80,7 +80,8 @@ impl Context {
     ) -> Result<(), Error> {
         let (mut after, limit) = (None::<String>, LIST_PAGE_MAX as u32);
         loop {
-            let page = self.client.list(directory, after.as_deref(), limit).await?;
+            let (names, filter) = (self.client.at(Ino::ROOT), AttributeFilter::entry_only());
+            let page = Page::from(names.list(directory, after.as_deref(), limit, filter).await?);
             after = page.entries.last().map(|entry| entry.name.clone());
             page.entries.into_iter().try_for_each(&mut *take)?;
             if !page.more || after.is_none() {

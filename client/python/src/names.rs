@@ -8,6 +8,7 @@ use gabion_client::{
     SnapshotInfo, TrashEntry, TrashRef,
 };
 use gabion_protocol::limits::LIST_PAGE_MAX;
+use gabion_protocol::messages::master::Computed;
 use gabion_protocol::permissions::{NewEntry, NewMode, Permissions, USUAL_UMASK};
 use pyo3::prelude::*;
 
@@ -63,7 +64,12 @@ impl Names {
         self.call(|client| async move {
             let (root, limit) = (client.at(Ino::ROOT), LIST_PAGE_MAX as u32);
             let page = root
-                .list(&path.0, after.as_deref(), limit, AttributeFilter::None)
+                .list(
+                    &path.0,
+                    after.as_deref(),
+                    limit,
+                    AttributeFilter::None.and(Computed::Complete),
+                )
                 .await?;
             let mut entries = Vec::with_capacity(page.entries.len());
             for found in page.entries {

@@ -73,6 +73,18 @@ def test_grants_apply(fs, cluster, root):
             ann.exists(f"{root}/private")
 
 
+def test_a_withdrawn_directory_does_not_look_removed(fs, cluster, root):
+    fs.write_many({f"{root}/a/f": b"", f"{root}/b/f": b""}, parents=True)
+    run(cluster, "gabion-master keys issue --root keys/root.key --role client --id job --out job.key")
+    for change in f"grant job {root}/a --read", f"grant job {root}/b --read", f"withdraw job {root}/b":
+        run(cluster, f"gabion admin key {change} --apply")
+    with cluster.connect(key_file=cluster.directory / "job.key") as job:
+        with pytest.raises(PermissionError, match="lost a grant"):
+            list(job.find(root))
+        run(cluster, "gabion admin key forget job --apply")
+        assert job.listdir(root) == ["a"]
+
+
 def test_an_open_file_survives_encoding_and_a_crash(new_cluster):
     data = random.randbytes(4 << 20)
     with new_cluster(chunkservers=4) as cluster, cluster.connect() as fs:

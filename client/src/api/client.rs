@@ -9,7 +9,7 @@ use gabion_protocol::ids::{Incarnation, MasterId, ServerId};
 use gabion_protocol::keys::Role;
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::messages::master::{
-    AttributeFilter, AttributeUpdate, ChangeOptions, Defaults, EditAction, Entry, Extent, Page, Response,
+    AttributeFilter, AttributeUpdate, ChangeOptions, Computed, Defaults, EditAction, Entry, Extent, Page, Response,
 };
 use gabion_protocol::net::Dialer;
 use gabion_protocol::{FsPath, Ino, WireError};
@@ -216,10 +216,14 @@ impl Client {
     /// names follow `after`. Without `after` it is the first page. [`Page::more`] says whether others follow.
     ///
     /// # Errors
-    /// [`ErrorCode::NotFound`] if there is nothing at `path`, [`ErrorCode::NotDirectory`] if it is a file, and any
+    /// [`ErrorCode::NotFound`] if there is nothing at `path`, [`ErrorCode::NotDirectory`] if it is a file,
+    /// [`ErrorCode::WrongRole`] if entries would be missing because the key has lost a grant, and any
     /// error of reaching the masters ([`Error`]).
     pub async fn list(&self, path: &FsPath, after: Option<&str>, limit: u32) -> Result<Page, Error> {
-        let (names, filter) = (self.at(Ino::ROOT), AttributeFilter::entry_only());
+        let (names, filter) = (
+            self.at(Ino::ROOT),
+            AttributeFilter::entry_only().and(Computed::Complete),
+        );
         Ok(Page::from(names.list(path, after, limit, filter).await?))
     }
 

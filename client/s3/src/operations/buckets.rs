@@ -180,7 +180,7 @@ pub(crate) async fn list(request: &Verified) -> S3Result<HttpResponse> {
         store.client(),
         &store.root,
         request.parameter("continuation-token")?,
-        filter
+        filter.and(Computed::Complete)
     ));
     let (mut buckets, mut last, mut continuation_token) = (Vec::new(), None, None);
     while is_in_region && let Some(found) = entries.try_next().await.map_err(from_cluster)? {

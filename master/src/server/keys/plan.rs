@@ -101,7 +101,7 @@ pub(super) fn describe(rows: &dyn Rows, by: &Identity, change: &KeyChange) -> Re
                 });
             }
             KeyChange::Forget { .. } => plan.changes.extend(old.lost.difference(&new.lost).map(|path| {
-                format!("backup programs on the mounts of {name} may remove their copies of what it has lost in {path}")
+                format!("the backup jobs of {name} may remove their copies of what it has lost in {path}")
             })),
             KeyChange::Revoke(_) | KeyChange::RevokePerson(_) if is_change => {
                 plan.changes
@@ -111,7 +111,7 @@ pub(super) fn describe(rows: &dyn Rows, by: &Identity, change: &KeyChange) -> Re
         }
         if !new.lost.is_subset(&old.lost) {
             plan.warnings.push(format!(
-                "mounts cannot finish listing above what {name} loses, so that backups keep their copies; \
+                "listings above what {name} loses will fail, so that backups keep their copies; \
                  to end that, run `gabion admin key forget {name} --apply`"
             ));
         }

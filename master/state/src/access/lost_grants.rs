@@ -1,6 +1,6 @@
 //! Remembers what a key could once list, so that a backup program never takes a hidden directory for removed.
 //!
-//! A listing above a key's grants has only the names that lead to them. A mount asks for complete listings, and is refused wherever a lost
+//! A listing above a key's grants has only the names that lead to them. Programs ask for complete listings, which are refused wherever a lost
 //! grant may have shown more. That lasts until the grant returns, or an operator accepts the loss.
 
 use gabion_protocol::access::{Reach, Right, Rights, history_of};
@@ -9,9 +9,9 @@ use gabion_protocol::limits::{GRANT_PATH_BYTES_MAX, GRANTS_MAX};
 use gabion_protocol::messages::master::DefaultAccess;
 use gabion_protocol::path::FsPath;
 
-use super::paths::Need;
 use super::{granted_directories, keys};
 use crate::store::key::{self, Key as _, KeyRestriction, KeyUsesKey};
+use crate::store::reply::Refusal;
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::{ApplyError, Tx};
 
@@ -100,6 +100,11 @@ fn require(rows: &dyn Rows, is_missed: impl Fn(&Rights, &FsPath) -> bool) -> Res
     };
     let (role, id) = (Role::Client, rights.key.clone());
     let own = keys::restriction(rows, &Identity { role, id })?;
-    let missed = own.lost.union(&own.suspended).find(|lost| is_missed(rights, lost));
-    missed.map_or(Ok(()), |lost| Err(Need::READ.denial(rights, lost).into()))
+    match own.lost.union(&own.suspended).any(|lost| is_missed(rights, lost)) {
+        true => Err(Refusal::LostGrant {
+            key: rights.key.clone(),
+        }
+        .into()),
+        false => Ok(()),
+    }
 }

@@ -183,8 +183,8 @@ pub(crate) struct KeyWithdraw {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Once a key has lost a grant, its mounts end the listing above that directory with an error, so that
-programs such as `rsync --delete` keep their copy. After this command, the directory looks removed.
+Once a key has lost a grant, listing the directory above it ends with an error, so that programs
+such as `rsync --delete` keep their copy. After this command, the directory looks removed.
 
 Examples:
   # Accept the loss of one directory

@@ -24,6 +24,9 @@ impl Refusal {
             }
             Self::Versions(refusal) => return refusal.help(),
             Self::Mirror(refusal) => refusal.help(),
+            Self::LostGrant { .. } => {
+                "an operator can accept the loss with `gabion admin key forget`, or withdraw the grant if it is suspended"
+            }
             Self::KeyRevoked { .. } => "ask an operator for a new key, which must have a different name",
             Self::OwnerRevoked { .. } => "choose another name, or name another owner with `--owner`",
             Self::TooManyGrants { .. } => {

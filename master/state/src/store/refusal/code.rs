@@ -93,7 +93,7 @@ impl Refusal {
             Self::InSnapshot { .. } => ErrorCode::ReadOnly,
             Self::QuotaExceeded { .. } => ErrorCode::QuotaExceeded,
             Self::PreconditionFailed { .. } => ErrorCode::PreconditionFailed,
-            Self::MustUseTrash | Self::ForeignLinks => ErrorCode::WrongRole,
+            Self::MustUseTrash | Self::ForeignLinks | Self::LostGrant { .. } => ErrorCode::WrongRole,
             Self::TooLargeForTrash => ErrorCode::LimitExceeded,
             Self::Bootstrapped => ErrorCode::WrongCluster,
             Self::LevelDown { .. }

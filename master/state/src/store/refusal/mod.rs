@@ -548,4 +548,7 @@ pub enum Refusal {
     /// The links belong to somebody else.
     #[error("only their owner, that person's console and operators may do that")]
     ForeignLinks,
+    /// A listing that must be complete would lack what a former grant has shown.
+    #[error("the key {key} has lost a grant, so entries that still exist would look removed")]
+    LostGrant { key: String },
 }

@@ -1072,6 +1072,7 @@ fn refusals_are_numbered_in_order_and_say_what_to_do() {
     all.extend([Refusal::MustUseTrash, Refusal::TooLargeForTrash]);
     let owner = super::access::identity("ann");
     all.extend([Refusal::OwnerRevoked { owner }, Refusal::ForeignLinks]);
+    all.push(Refusal::LostGrant { key: "a".to_owned() });
     assert_eq!(all.len(), super::access::variants::<Refusal>());
     for (number, refusal) in all.into_iter().enumerate() {
         assert_eq!(

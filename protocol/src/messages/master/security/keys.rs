@@ -87,7 +87,7 @@ pub enum KeyChange {
     Revoke(Identity),
     /// Revokes the client key and the operator key with this name, and each console user that the masters know by it.
     RevokePerson(String),
-    /// Accepts that client keys have lost the grants at and below a path. Until then, their mounts cannot finish listing what lies above.
+    /// Accepts that client keys have lost the grants at and below a path. Until then, they cannot list what lies above.
     Forget {
         /// The names of the keys.
         names: Vec<String>,
