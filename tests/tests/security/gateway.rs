@@ -154,6 +154,13 @@ fn a_denial_of_the_gateways_own_key_is_a_403_that_explains_itself() {
     assert!(s3.request("GET", "/closed/k").ok().body == large);
     write("/open/k").body("new").ok();
 
+    // A program that mirrors all buckets must not take a withdrawn one for removed.
+    operate(&cluster, "admin key withdraw web /s3 --apply");
+    let message = s3.request("GET", "/").fails(403, "AccessDenied").one("Message");
+    assert!(message.contains("lost a grant"), "{message}");
+    operate(&cluster, "admin key forget web --apply");
+    assert_eq!(s3.request("GET", "/").ok().one("Name"), "open");
+
     let is_logged = || s3.process.log().contains("refuses this gateway's key");
     assert!(!is_logged());
     operate(&cluster, "admin key revoke web --role client --apply");
