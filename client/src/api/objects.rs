@@ -216,6 +216,19 @@ pub async fn implicit(client: &Client, mut options: ChangeOptions) -> Result<Cha
     Ok(options)
 }
 
+/// Returns `options` for an update that removes or replaces the marker of a directory. The trash then gets an empty copy of the
+/// directory, unless the client bypasses it.
+///
+/// # Errors
+/// Any error of reaching the masters ([`Error`]).
+pub async fn undoable(client: &Client, mut options: ChangeOptions) -> Result<ChangeOptions, Error> {
+    client.state.masters.session().await?;
+    if client.is_upgraded() && !client.state.config.bypasses_trash {
+        options.attributes.changes.push(crate::AttributeChange::Undoable);
+    }
+    Ok(options)
+}
+
 /// Returns the filter for what decides whether an empty directory may be removed.
 #[must_use]
 pub fn directory_filter() -> AttributeFilter {

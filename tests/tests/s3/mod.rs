@@ -11,6 +11,7 @@ mod delegates;
 mod documents;
 mod encryption;
 mod faults;
+mod folders;
 mod forms;
 mod headers;
 mod https;

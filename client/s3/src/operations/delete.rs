@@ -136,7 +136,7 @@ async fn apply(request: &Verified, object: &Object, change: ChangeOptions) -> Re
             let uses_trash = matches!(request.gateway.removal, Removal::ToTrash);
             names.add_delete_marker(path, uses_trash, change).await?
         }
-        None if object.is_directory() => names.update(path, change).await?,
+        None if object.is_directory() => Box::pin(object.change_marker(change)).await?,
         None => return request.gateway.removal.apply(object, change).await.map(|()| None),
     };
     let version = versions::info(&concerned);

@@ -294,7 +294,19 @@ impl<'a> Destination<'a> {
             let change = match &old {
                 Some(old) => {
                     let same = Some(Precondition::Inode(old.entry.ino));
-                    store::change(same, attributes::replacing(old, changes.clone())).if_unchanged(old)
+                    let replacing = attributes::replacing(old, changes.clone());
+                    if exists && old.entry.is_directory() {
+                        let change = bucket.change(same, replacing).if_unchanged(old);
+                        match store::optional(Box::pin(self.object.change_marker(change)).await) {
+                            Ok(Some(replaced)) => return Ok((replaced, digests)),
+                            Err(error) if error.code() != ErrorCode::PreconditionFailed => {
+                                return Err(from_cluster(error));
+                            }
+                            _ => bucket.require().await?,
+                        };
+                        continue;
+                    }
+                    store::change(same, replacing).if_unchanged(old)
                 }
                 None => store::change(Some(Precondition::Absent), changes.clone()),
             };

@@ -351,6 +351,12 @@ impl Object {
         self.key.ends_with('/')
     }
 
+    /// Applies `change`, which removes or replaces the marker of this directory, and leaves the former object in the trash.
+    pub(crate) async fn change_marker(&self, change: ChangeOptions) -> Result<Metadata, Error> {
+        let change = objects::undoable(&self.bucket.client, change).await?;
+        self.bucket.names().update(&self.path, change).await
+    }
+
     /// Returns the object with all its attributes, or `None` if nothing or something else is at its path.
     pub(crate) async fn find(&self) -> S3Result<Option<Metadata>> {
         if let Some(id) = self.version {

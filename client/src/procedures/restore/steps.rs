@@ -225,7 +225,7 @@ impl<'a> Planner<'a> {
             wanted: Some(Box::new(wanted)),
             origin: old.origin.clone(),
             original: differs.then(|| Box::new(old.found.clone())),
-            link,
+            link: link.filter(|_| !is_directory),
             ..Step::new(if is_directory { Act::Make } else { Act::Copy }, path, replaced)
         });
         Ok(())

@@ -13,7 +13,7 @@ use gabion_protocol::path::FsPath;
 use crate::access::paths::Need;
 use crate::access::{granted_directories, inodes};
 use crate::features::policies;
-use crate::features::versions::{drafts, successors};
+use crate::features::versions::{drafts, folders, successors};
 use crate::files::{changes, refills};
 use crate::history::slot::Slot;
 use crate::history::{self, absences, lookup};
@@ -179,8 +179,13 @@ fn discard(tx: &mut Tx<'_>, found: &Found, (from, to): (&FsPath, &FsPath)) -> Re
 
 /// Keeps what is needed to undo `edit`, if that asks for it. `place` is its path without symlinks.
 pub(super) fn prepare_undo(tx: &mut Tx<'_>, edit: &Edit, place: &FsPath) -> Result<(), ApplyError> {
+    let changes = &edit.options.attributes.changes;
     let (path, cause) = match &edit.action {
-        _ if !edit.options.attributes.changes.contains(&AttributeChange::Undoable) => return Ok(()),
+        _ if !changes.contains(&AttributeChange::Undoable) => return Ok(()),
+        // The object is gone, whether or not its directory stays.
+        EditAction::Update if folders::is_unmarked_by(changes) && names::find(tx.rows(), place)?.directory => {
+            (place.clone(), TrashCause::Removed)
+        }
         EditAction::Update => (place.clone(), TrashCause::Changed),
         EditAction::Rename { from_base, from, .. } => {
             let from = names::absolute(tx.rows(), *from_base, from)?;

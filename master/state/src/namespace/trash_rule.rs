@@ -153,7 +153,7 @@ pub(super) fn copy_content(
     )?)
 }
 
-/// Keeps a copy of `ino`, which a restore is about to change at `path` or to rename.
+/// Keeps a copy of `ino`, which an undoable edit is about to change at `path` or to rename.
 pub(crate) fn keep_record(tx: &mut Tx<'_>, (path, ino): (&FsPath, Ino), cause: TrashCause) -> Result<(), ApplyError> {
     let inode = tx.require(&InodeKey(ino))?;
     if trash_rows::terms(tx.rows())?.keep_ms > 0 && !path.is_root() && can_copy(tx, &inode) {
@@ -212,7 +212,7 @@ pub(crate) fn insert_copy(
     if copy.is_directory() {
         // It must not pass for the bucket that its original may be.
         let attributes = tx.get(&AttributesKey(number))?.unwrap_or_default();
-        tx.put_attributes(number, attributes.without_s3());
+        tx.put_attributes(number, attributes.without_s3_settings());
         tx.put(&TotalKey(number), &Total::default());
     }
     let generation = inode.generation;

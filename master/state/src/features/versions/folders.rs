@@ -26,6 +26,14 @@ pub(crate) fn is_marked(tx: &Tx<'_>, attributes: &Attributes) -> bool {
     can_be_locked(tx) && attributes.extended.contains_key(MARKER)
 }
 
+/// Returns whether `changes` remove the marker, and do not set it again.
+pub(crate) fn is_unmarked_by(changes: &[AttributeChange]) -> bool {
+    let last = changes.iter().rev().find(|change| {
+        matches!(change, AttributeChange::Set { name, .. } | AttributeChange::Remove { name } if name == MARKER)
+    });
+    matches!(last, Some(AttributeChange::Remove { .. }))
+}
+
 /// Refuses `changes`, which replace the metadata or remove the marker of `folder`, if it is locked.
 pub(super) fn before_replacement(tx: &mut Tx<'_>, folder: Ino, changes: &[AttributeChange]) -> Result<(), ApplyError> {
     let mut inode = tx.require(&InodeKey(folder))?;

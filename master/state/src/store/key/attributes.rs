@@ -56,6 +56,23 @@ impl Attributes {
         self.without_hidden()
     }
 
+    /// As [`Self::without_s3`], but keeps what describes the object that an S3 key with a slash at the end stands for. Its ACL is
+    /// not among that.
+    pub(crate) fn without_s3_settings(mut self) -> Self {
+        const OBJECT_PREFIXES: [&str; 6] = [
+            "s3.checksum",
+            "s3.directory",
+            "s3.etag",
+            "s3.header.",
+            "s3.meta",
+            "s3.tags",
+        ];
+        self.extended.retain(|name, _| {
+            !name.starts_with("s3.") || OBJECT_PREFIXES.iter().any(|prefix| name.starts_with(*prefix))
+        });
+        self.without_hidden()
+    }
+
     /// Voids a public S3 ACL that has no record, which a gateway would take for one that a release before 0.3.0 has put. In an
     /// upgraded cluster, only a copy or a restore gives an inode such an ACL.
     pub(crate) fn void_unrecorded_acl(&mut self) {

@@ -94,7 +94,7 @@ pub struct TrashEntry {
 #[display(rename_all = "lowercase")]
 #[serde(rename_all = "kebab-case")]
 pub enum TrashCause {
-    /// It was removed.
+    /// It was removed. For an S3 key that ends in a slash, the entry is an empty copy of its directory.
     Removed,
     /// Something else has taken its name.
     Replaced,
@@ -103,7 +103,8 @@ pub enum TrashCause {
     /// A key that may not empty the trash has restored something, and then overwritten this file in place. The entry is a copy of the
     /// file's former content.
     Overwritten,
-    /// A restore has changed its permissions or attributes. The entry is a copy with the former ones, and that of a directory is empty.
+    /// A restore has changed its permissions or attributes, or an S3 client has written its key with a slash at the end again. The
+    /// entry is a copy with the former ones, and that of a directory is empty.
     Changed,
     /// A restore has renamed it. The entry is such a copy too.
     Renamed,
