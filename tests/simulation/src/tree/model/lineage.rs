@@ -8,18 +8,42 @@ pub(crate) struct Lineage<'a> {
     pub(crate) old: &'a Node,
     /// The last states of the entry, and of those that have taken one of its names.
     last: Vec<(u64, &'a Image)>,
+    /// The last states of the directories that have been on the way to one of those names.
+    ways: BTreeMap<u64, &'a Image>,
+}
+
+/// A path from a directory, or from the top.
+type Place<'a> = (Option<u64>, &'a str);
+
+/// Returns the paths that lead from a directory with these `places` to those that are `taken`.
+fn names_below<'a>(places: &[Place<'a>], taken: &BTreeSet<Place<'a>>) -> Vec<&'a str> {
+    let mut rests = Vec::new();
+    for &(top, directory) in places {
+        let within = taken.iter().filter(|place| place.0 == top);
+        rests.extend(within.filter_map(|&(_, path)| path.strip_prefix(directory)));
+    }
+    rests.retain(|rest| rest.starts_with('/'));
+    rests
 }
 
 impl<'a> Lineage<'a> {
     /// Follows `old` through the `states` of the tree. If it `has_versions`, each name and content has a last state of its own.
     pub(crate) fn new(old: &'a Node, states: &[&'a Image], has_versions: bool) -> Self {
         let (mut ids, mut taken, mut last) = (BTreeSet::from([old.id]), BTreeSet::new(), BTreeMap::new());
+        let mut ways = BTreeMap::new();
         for &image in states {
             for (path, node) in &image.0 {
                 // A name stays the same if a directory above it is renamed.
                 let below =
                     ancestors(path).filter_map(|above| Some((Some(image.0.get(above)?.id), &path[above.len()..])));
                 let places = Vec::from_iter(below.chain([(None, path.as_str())]));
+                if node.content.is_none() {
+                    let rests = names_below(&places, &taken);
+                    if !rests.is_empty() || ways.contains_key(&node.id) {
+                        ways.insert(node.id, image);
+                    }
+                    taken.extend(rests.into_iter().map(|rest| (Some(node.id), rest)));
+                }
                 let is_alike = node.content.is_some() == old.content.is_some();
                 if ids.contains(&node.id) || is_alike && places.iter().any(|place| taken.contains(place)) {
                     ids.insert(node.id);
@@ -29,7 +53,7 @@ impl<'a> Lineage<'a> {
             }
         }
         let last = Vec::from_iter(last.into_iter().map(|((id, _), image)| (id, image)));
-        Self { old, last }
+        Self { old, last, ways }
     }
 
     /// Returns each name in each last state.
@@ -56,7 +80,13 @@ impl<'a> Lineage<'a> {
             let counts = |above: &str| is_closed(image, above) && !(is_old_link && is_closed(source, above));
             ancestors(name).any(|above| counts(above) && has_opened(above))
         };
-        ancestors(path).any(|above| is_closed(source, above) && has_opened(above)) || self.names().any(was_hidden)
+        let hides = |(&id, &image): (&u64, &&Image)| {
+            let counts = |directory: &str| is_closed(image, directory) && has_opened(directory);
+            image.names(id).any(|name| counts(name) || ancestors(name).any(counts))
+        };
+        ancestors(path).any(|above| is_closed(source, above) && has_opened(above))
+            || self.names().any(was_hidden)
+            || self.ways.iter().any(hides)
     }
 
     /// Returns whether the user must choose between the old owner and a new one.
