@@ -1,4 +1,4 @@
-//! Keeps the last states of deleted inodes, and the last files of freed names, for as long as a snapshot has an earlier state of them.
+//! Keeps the last states of deleted inodes, and the last holders of freed names, for as long as a snapshot has an earlier state of them.
 
 use super::scope::SnapshotScope;
 use super::trail::state_of;
@@ -56,15 +56,24 @@ pub(super) fn remember_deleted(tx: &mut Tx<'_>) -> Result<(), RowsError> {
     Ok(())
 }
 
-/// Stores the files whose names the command frees, if a snapshot has an earlier file there.
+/// Returns the key of the last directory that has left `entry`. It differs from that of the last file, so neither displaces the other.
+pub(crate) fn directory_key(entry: &DentryKey) -> LastHolderKey {
+    let (parent, name) = (entry.parent, format!("{}/", entry.name));
+    LastHolderKey { parent, name }
+}
+
+/// Stores the entries whose names the command frees, if a snapshot has an earlier entry there.
 pub(super) fn remember_holders(tx: &mut Tx<'_>) -> Result<(), RowsError> {
     for entry in deleted_keys::<DentryKey>(tx) {
-        let Some(Dentry { ino, .. }) = key::get(tx.base(), &entry)?.filter(|dentry| !dentry.directory) else {
+        let Some(Dentry { ino, directory, .. }) = key::get(tx.base(), &entry)? else {
             continue;
         };
         // The previous record can outlast the snapshot that has needed it. It must not pass for a successor of this file.
         let (parent, name) = (entry.parent, entry.name.clone());
-        let row = LastHolderKey { parent, name };
+        let row = match directory {
+            true => directory_key(&entry),
+            false => LastHolderKey { parent, name },
+        };
         if let Some((previous, _)) = first_in_history(tx.rows(), &row)? {
             tx.delete(&previous);
         }

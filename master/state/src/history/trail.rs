@@ -31,6 +31,8 @@ const PATHS_MAX: usize = 16;
 const PASSED_MAX: usize = 64;
 /// The most encoded bytes of the guards above an inode. Larger ones count as unknown.
 pub(crate) const GUARDS_BYTES_MAX: usize = 16 << 10;
+/// The sort of [`SuccessorKey`] that has a directory.
+const DIRECTORY_SORT: u8 = 2;
 /// The bits that let everybody list a directory and pass through it. A stored mode allows no more than its ACL does.
 const OPEN_BITS: u32 = 0o555;
 
@@ -225,7 +227,8 @@ pub(crate) fn rename(
     let Some(directory) = directory_of(tx.rows(), inode, path)? else {
         return Ok(());
     };
-    if !inode.is_directory() && to.as_str().strip_suffix('~') != Some(path.as_str()) && may_be_in_trash(tx, path)? {
+    let is_backup = !inode.is_directory() && to.as_str().strip_suffix('~') == Some(path.as_str());
+    if !is_backup && may_be_in_trash(tx, path)? {
         succeed(tx, (directory, path), inode, &LastHolder { ino, removed: None })?;
     }
     add_former_name(inode, (directory, path), (tx.moment(), tx.client_clocks().wall_ms));
@@ -244,7 +247,7 @@ pub(crate) fn rename_in_mirror(
     wall_ms: i64,
 ) -> Result<(), RowsError> {
     if tx.is_upgraded() && !inode.is_old_version() {
-        if !inode.is_directory() && may_be_in_trash(tx, path)? {
+        if may_be_in_trash(tx, path)? {
             succeed(tx, (directory, path), inode, &LastHolder { ino, removed: None })?;
         }
         add_former_name(inode, (directory, path), (tx.moment(), wall_ms));
@@ -399,9 +402,7 @@ pub(crate) fn destroy(tx: &mut Tx<'_>, ino: Ino, path: &FsPath) -> Result<(), Ro
         return Ok(());
     }
     let inode = tx.require(&InodeKey(ino))?;
-    if !inode.is_directory()
-        && let Some(directory) = directory_of(tx.rows(), &inode, path)?
-    {
+    if let Some(directory) = directory_of(tx.rows(), &inode, path)? {
         let removed = Some(state_of(tx.rows(), ino, &inode)?);
         succeed(tx, (directory, path), &inode, &LastHolder { ino, removed })?;
     }
@@ -421,6 +422,13 @@ fn succeed(
     inode: &Inode,
     holder: &LastHolder,
 ) -> Result<(), RowsError> {
+    if inode.is_directory() {
+        let (path, until) = (path.clone(), u64::MAX);
+        if let Some((_, entry)) = newest_entry(tx.rows(), &FormerName { path, until })? {
+            tx.put(&successor_key(&entry, DIRECTORY_SORT), holder);
+        }
+        return Ok(());
+    }
     let mut name = path.name().unwrap_or_default();
     // A file that was renamed to a backup still stands for its first name, until another file takes that.
     if let Some(first) = name.strip_suffix('~')
@@ -492,7 +500,7 @@ fn attach_successor(
 
 /// Passes the successors of an `entry` that leaves the trash on to the next older one, if that is from the same directory.
 pub(crate) fn forget(tx: &mut Tx<'_>, entry: &TrashRecord) -> Result<(), RowsError> {
-    for row in [0, 1].map(|namesake| successor_key(entry, namesake)) {
+    for row in [0, 1, DIRECTORY_SORT].map(|namesake| successor_key(entry, namesake)) {
         let Some(holder) = tx.get(&row)? else { continue };
         tx.delete(&row);
         let (path, removed) = (row.path, Reverse(row.removed));
@@ -518,6 +526,28 @@ pub(crate) fn departed_successors(rows: &dyn Rows, entry: &TrashRecord) -> Resul
         row.removed = Revision::MAX;
         let first = key::scan::<SuccessorKey>(rows, &from, &row.encode(), 1)?.pop();
         found.extend(first.map(|(_, holder)| holder));
+    }
+    Ok(found)
+}
+
+/// Returns the last directories that have left `path` since the removal of `entry`, both into the trash and in another way.
+pub(crate) fn departed_directories(
+    rows: &dyn Rows,
+    entry: &TrashRecord,
+    path: &FsPath,
+) -> Result<Vec<LastHolder>, RowsError> {
+    let mut row = successor_key(entry, DIRECTORY_SORT);
+    row.path = path.clone();
+    let from = row.encode();
+    row.removed = Revision::MAX;
+    let last = key::scan::<SuccessorKey>(rows, &from, &row.encode(), PASSED_MAX)?.pop();
+    let mut found = Vec::from_iter(last.map(|(_, holder)| holder));
+    let (path, until) = (path.clone(), u64::MAX);
+    if let Some((ino, newest)) = newest_entry(rows, &FormerName { path, until })?
+        && newest.revision() > entry.revision()
+        && key::require(rows, &InodeKey(ino))?.is_directory()
+    {
+        found.push(LastHolder { ino, removed: None });
     }
     Ok(found)
 }

@@ -104,6 +104,17 @@ impl Sides {
     pub(super) fn in_snapshot(rows: &dyn Rows, place: &Place, way: &[DentryKey]) -> Result<Self, RowsError> {
         let then = closed(rows, Vec::from_iter(way.iter().map(|entry| entry.parent)), place.at)?;
         let mut sides = Self::new(rows, place, (Some(then), taken_ways(rows, way, place.ino)?), place.ino)?;
+        for (depth, entry) in way.iter().enumerate() {
+            let former = way.get(depth + 1).map_or(place.ino, |next| next.parent);
+            let names = Vec::from_iter(way[depth..].iter().map(|entry| entry.name.as_str()));
+            if key::get(rows, entry)?.is_none_or(|present| present.ino != former)
+                && let Some(holder) = last_states::remembered(rows, &last_states::directory_key(entry))?
+                && holder.ino != former
+                && lookup::descend(rows, entry.parent, names.iter().copied(), None)?.is_none()
+            {
+                sides.add_departed(rows, place, holder, &names[1..])?;
+            }
+        }
         // Only Samba can apply an ACL of Windows, and it sees the old one.
         let windows_acl = |at| {
             let attributes = history::get(rows, &AttributesKey(place.ino), at)?;
@@ -132,17 +143,111 @@ impl Sides {
             then.extend(closed(rows, directories, None)?);
         }
         let original = place.inode.last_place().and_then(|last| last.original);
-        let taken = match place.inode.is_old_version() {
-            true => path_of_version(rows, &place.inode)?,
-            false => taken_since_removal(rows, place)?,
+        let (taken, removal) = match place.inode.is_old_version() {
+            true => (path_of_version(rows, &place.inode)?, None),
+            false => match removal_of(rows, place)? {
+                Some((removal, below)) => (taken_since_removal(rows, &removal, &below)?, Some((removal, below))),
+                None => (None, None),
+            },
         };
-        Self::new(
+        let mut sides = Self::new(
             rows,
             place,
             (then, Vec::from_iter(taken)),
             original.unwrap_or(place.ino),
-        )
-        .map(Some)
+        )?;
+        if let Some((removal, below)) = removal {
+            sides.add_departed_since(rows, place, &removal, &below)?;
+        }
+        Ok(Some(sides))
+    }
+
+    /// Adds the directories that have come and gone on the path of `place` since its `removal`, unless that path is taken again.
+    fn add_departed_since(
+        &mut self,
+        rows: &dyn Rows,
+        place: &Place,
+        removal: &TrashRecord,
+        below: &str,
+    ) -> Result<(), RowsError> {
+        let mut names = Vec::from_iter(removal.path.names());
+        let removed = names.len();
+        names.extend(below.split('/').skip(1));
+        if lookup::descend(rows, Ino::ROOT, names.iter().copied(), None)?.is_some() {
+            return Ok(());
+        }
+        let (mut own, mut next) = (BTreeSet::from([place.ino]), place.inode.place().map(|(above, _)| above));
+        while let Some(ino) = next.filter(|ino| *ino != Ino::ROOT && own.insert(*ino)) {
+            next = key::get(rows, &InodeKey(ino))?.and_then(|inode| inode.place().map(|(above, _)| above));
+        }
+        let paths = std::iter::successors(Some(removal.path.clone()), |path| Some(path.parent_and_name()?.0));
+        for (depth, path) in (1..=removed).rev().zip(paths) {
+            for holder in trail::departed_directories(rows, removal, &path)? {
+                if !own.contains(&holder.ino) {
+                    self.add_departed(rows, place, holder, &names[depth..])?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds a directory that has taken a name on the path of `place` and left it again. The names `below` lead from there to a copy of
+    /// `place`. If the copy is gone, the directories on the way to it still count.
+    fn add_departed(
+        &mut self,
+        rows: &dyn Rows,
+        place: &Place,
+        holder: LastHolder,
+        below: &[&str],
+    ) -> Result<(), RowsError> {
+        let (LastHolder { mut ino, mut removed }, is_directory) = (holder, place.inode.is_directory());
+        for (depth, &name) in below.iter().enumerate() {
+            match last_child(rows, ino, name, is_directory || depth + 1 < below.len())? {
+                Some(child) => (ino, removed) = (child, None),
+                None => return self.add_directory(rows, (ino, name), removed),
+            }
+        }
+        if ino != place.ino && (is_directory || !below.is_empty()) {
+            self.add_present(
+                rows,
+                (ino, lookup::inode_by_number(rows, ino)?),
+                (removed, is_directory),
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Adds the directories above `name` in `directory`. `fallback` applies if that is gone and no snapshot has it.
+    fn add_directory(
+        &mut self,
+        rows: &dyn Rows,
+        (directory, name): (Ino, &str),
+        fallback: Option<LastState>,
+    ) -> Result<(), RowsError> {
+        let mut above = directories_above(rows, (directory, name.to_owned()))?;
+        if above.is_none()
+            && let Some(LastState {
+                guard,
+                place: Some(place),
+            }) = fallback
+        {
+            above = directories_above(rows, place)?;
+            if let Some((closed, _)) = &mut above {
+                closed.extend(trail::is_closed(guard.mode).then_some((directory, guard)));
+            }
+        }
+        match above {
+            Some((closed, path)) if paths::reach(rows, &path) == Reach::Inside => self.now.extend(closed),
+            Some(_) => self.admit_only_owner(),
+            None => self.now.extend(unknown(&self.own.owner)),
+        }
+        Ok(())
+    }
+
+    /// Adds what stands for a place that is outside the key's grants or cannot be traced.
+    fn admit_only_owner(&mut self) {
+        let (mode, only_owner) = (OUTSIDE_MODE, Guard::only(&self.own.owner));
+        self.now.push((Parent::NOWHERE, Guard { mode, ..only_owner }));
     }
 
     /// Completes the directories that were above `place` with the present side. That is the inode `subject`, wherever it is or was last,
@@ -249,8 +354,7 @@ impl Sides {
         while let Some((place, last_place)) = earlier.pop() {
             let holders = successors(rows, &place, last_place, &mut searched)?;
             let Some(holders) = holders.filter(|_| seen.len() <= SUCCESSORS_MAX) else {
-                let (mode, only_owner) = (OUTSIDE_MODE, Guard::only(&self.own.owner));
-                self.now.push((Parent::NOWHERE, Guard { mode, ..only_owner }));
+                self.admit_only_owner();
                 break;
             };
             // A truncated file follows its own copy. Once it is deleted, only this record has its last permissions.
@@ -397,15 +501,33 @@ fn taken_ways(rows: &dyn Rows, way: &[DentryKey], ino: Ino) -> Result<Vec<String
     Ok(taken)
 }
 
-/// Returns the path from which `place` went to the trash, if another entry has taken one of its names since.
-fn taken_since_removal(rows: &dyn Rows, place: &Place) -> Result<Option<String>, RowsError> {
+/// Returns the entry of the given sort that has `name` in `directory`, or that has gone from there to the trash last.
+fn last_child(rows: &dyn Rows, directory: Ino, name: &str, is_directory: bool) -> Result<Option<Ino>, RowsError> {
+    if let Some(entry) = key::get(rows, &DentryKey::new(directory, name))? {
+        return Ok((entry.directory == is_directory).then_some(entry.ino));
+    }
+    for path in trail::paths_of(rows, directory, name)? {
+        if let Some((ino, _)) = trail::newest_entry(rows, &path)? {
+            let inode = key::require(rows, &InodeKey(ino))?;
+            if inode.place() == Some((directory, name)) && inode.is_directory() == is_directory {
+                return Ok(Some(inode.last_place().and_then(|last| last.original).unwrap_or(ino)));
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// Returns the entry of the trash that contains `place`, and the path from there to it.
+fn removal_of(rows: &dyn Rows, place: &Place) -> Result<Option<(TrashRecord, String)>, RowsError> {
     let (top, below) = match place.inode.has_name() {
         true => lookup::climb(rows, place.inode.parent.clone())?,
         false => (place.ino, String::new()),
     };
-    let Some(removal) = key::get(rows, &TrashKey(top))? else {
-        return Ok(None);
-    };
+    Ok(key::get(rows, &TrashKey(top))?.map(|removal| (removal, below)))
+}
+
+/// Returns the path that was `below` a `removal`, if another entry has taken one of its names since.
+fn taken_since_removal(rows: &dyn Rows, removal: &TrashRecord, below: &str) -> Result<Option<String>, RowsError> {
     let mut directory = Ino::ROOT;
     for name in removal.path.names() {
         match key::get(rows, &DentryKey::new(directory, name))? {

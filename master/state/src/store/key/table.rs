@@ -672,18 +672,18 @@ table! {
         name: String,
     } => Author,
 
-    /// The last files that have had a name which a snapshot has. These keys occur only inside those of [`Kind::History`].
+    /// The last files and directories that have had a name which a snapshot has. These keys occur only inside those of [`Kind::History`].
     LastHolder = 122: LastHolderKey {
         /// The directory.
         parent: Ino,
-        /// The name.
+        /// The name, with a final slash for a directory.
         name: String,
     } => LastHolder,
 
     /// The files that have left a path without entering the trash. Each row belongs to the newest entry that the trash had then, and
     /// also applies to the older ones of its path.
     Successor = 123: SuccessorKey {
-        /// 0 for a file of the entry's own directory, and 1 for a file of another directory that has taken its path.
+        /// 0 for a file of the entry's own directory, 1 for a file of another directory that has taken its path, and 2 for a directory.
         namesake: u8,
         /// The path of the entry.
         path: FsPath,

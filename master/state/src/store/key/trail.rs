@@ -78,10 +78,10 @@ pub struct LastState {
     pub place: Option<(Ino, String)>,
 }
 
-/// The last file that has left a name, at which a snapshot or the trash has an earlier file.
+/// The last file or directory that has left a name, at which a snapshot or the trash has an earlier one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastHolder {
-    /// The file.
+    /// Its inode.
     pub ino: Ino,
     /// Its state when it was removed from there; `None` if it has lived on under another name.
     pub removed: Option<LastState>,

@@ -525,6 +525,91 @@ fn a_copy_closes_the_past_of_a_live_tree_wherever_their_directory_moves() {
     }
 }
 
+/// Returns a world in which `/v/d` is in a snapshot and in the trash, and a copy of it has taken its path.
+fn replaced_by_a_copy() -> World {
+    let mut world = World::unversioned();
+    world.run(mkdir("/v/p")).unwrap();
+    world.set_access("/v/p", 0o700, "ann");
+    for is_original in [true, false] {
+        world.run(mkdir("/v/d")).unwrap();
+        world.put("/v/d/f", b"x").unwrap();
+        for at in ["/v/d", "/v/d/f"] {
+            world.set_access(at, 0o755, "ann");
+        }
+        if is_original {
+            world.take_snapshot("/v", "s");
+            world.act("/v/d", EditAction::Trash { recursive: true }).unwrap();
+        }
+    }
+    world
+}
+
+fn tell(world: &mut World, story: &str) {
+    for step in story.split("; ") {
+        let words = Vec::from_iter(step.split(' ').map(|word| format!("/v/{word}")));
+        match (words[0].as_str(), &words[1..]) {
+            ("/v/mv", [from, to]) => world.run(rename(from, to, false)),
+            ("/v/mkdir", [at]) => world.run(mkdir(at)),
+            ("/v/destroy", [at]) => world.run(remove(at, true)),
+            _ => world.act(&words[1], EditAction::Trash { recursive: true }),
+        }
+        .unwrap();
+    }
+}
+
+/// Checks who reads the first `/v/d/f`, both in the snapshot and in the trash.
+fn check_first_readers(world: &World, expected: &[&str], about: &str) {
+    assert_eq!(world.readers("/v/.snapshot/s/d/f"), expected, "{about}");
+    let ino = world.found(&path("/v/.snapshot/s/d/f")).entry.ino;
+    let rows = &world.machine.rows;
+    let place = read::inode(rows, ino).unwrap();
+    let access = read::past::of_inode(rows, &place).unwrap().unwrap();
+    let readers = USERS.into_iter().filter(|user| access.allows(&account(user), READ));
+    assert_eq!(Vec::from_iter(readers), expected, "{about}, in the trash");
+}
+
+#[test]
+fn a_copy_keeps_the_past_closed_after_it_has_left_the_path() {
+    let stories = [
+        "mv d e",
+        "mv d e; mkdir d",
+        "trash d",
+        "trash d/f; trash d",
+        "mv d e; trash e/f; trash e",
+    ];
+    for story in stories {
+        for closed in [None, Some("/v/d"), Some("/v/d/f")] {
+            let mut world = replaced_by_a_copy();
+            if let Some(at) = closed {
+                world.set_access(at, 0o700, "ann");
+            }
+            tell(&mut world, story);
+            let expected = if closed.is_some() { &USERS[..1] } else { &USERS[..] };
+            check_first_readers(&world, expected, &format!("{story}, {closed:?}"));
+            world.machine.check();
+        }
+    }
+}
+
+#[test]
+fn the_past_follows_a_copy_into_a_private_directory_and_out_again() {
+    let mut world = replaced_by_a_copy();
+    for (story, expected) in [("mv d p/d", &USERS[..1]), ("mv p/d e", &USERS[..])] {
+        tell(&mut world, story);
+        check_first_readers(&world, expected, story);
+    }
+}
+
+#[test]
+fn a_closed_copy_that_is_deleted_permanently_keeps_the_past_closed() {
+    let mut world = replaced_by_a_copy();
+    world.set_access("/v/d", 0o700, "ann");
+    tell(&mut world, "destroy d");
+    check_first_readers(&world, &["ann"], "at once");
+    (0..2).for_each(|_| world.wait(2 * DAY_MS));
+    assert_eq!(world.readers("/v/.snapshot/s/d/f"), ["ann"]);
+}
+
 #[test]
 fn a_history_includes_what_an_editor_has_moved_aside() {
     let mut world = World::unversioned();
