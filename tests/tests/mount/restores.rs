@@ -690,3 +690,14 @@ fn a_large_tree_comes_back_into_a_versioned_directory() {
     run("quiet snapshot restore /d@s");
     assert_eq!(run(describe), was);
 }
+
+#[test]
+fn a_restore_finds_the_removals_that_are_still_queued() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mount = Mount::start(&cluster, &["--write-back"]);
+    mount.run(
+        r#"mkdir queued; for f in {1..40}; do echo $f > queued/$f; done; gabion ls /queued; sleep 4
+        rm queued/*; gabion trash restore -r /queued; [ $(ls queued | wc -l) = 40 ]"#,
+    );
+}

@@ -104,7 +104,7 @@ impl<'a> Covers<'a> {
     }
 }
 
-/// Returns whether the answer to `query` depends on names or files. Totals, the trash and reports for operators may lag instead.
+/// Returns whether the answer to `query` depends on names or files. Totals, the whole trash and reports for operators may lag instead.
 #[must_use]
 #[rustfmt::skip]
 pub fn reads_files(query: &Query) -> bool {
@@ -113,14 +113,14 @@ pub fn reads_files(query: &Query) -> bool {
         Is::Stat { .. } | Is::List { .. } | Is::Resolve { .. } | Is::Place { .. } | Is::Attributes { .. } | Is::Locate { .. }
         | Is::Keys { .. } | Is::Versions { .. } | Is::Quota { .. } | Is::GrowthLeft { .. } | Is::CheckRight { .. }
         | Is::LocateEach { .. } | Is::Metadata(_) | Is::FormerDirectory { .. } | Is::RemovedDirectories { .. } => true,
-        Is::History { .. } | Is::LinkQuotas { .. } => true,
+        Is::History { .. } | Is::LinkQuotas { .. } | Is::TrashBelow { .. } => true,
         // The console reads the file itself afterwards.
         Is::PublicLinks(_) => false,
         Is::Mirror(_) | Is::AboutSnapshots(SnapshotQuery::Displaced) => false,
         Is::Snapshots { path, .. } => path.is_some(),
         Is::AboutSnapshots(SnapshotQuery::Details { path, .. } | SnapshotQuery::Schedules { path, .. }) => path.is_some(),
         Is::AboutSnapshots(SnapshotQuery::Diff { older, newer, .. }) => !(older.is_in_snapshot() && newer.is_in_snapshot()),
-        Is::TrashBelow { .. } | Is::S3Keys { .. } | Is::S3KeyNames { .. } => false,
+        Is::S3Keys { .. } | Is::S3KeyNames { .. } => false,
         Is::Trash { .. } | Is::Trashed { .. } | Is::Rights | Is::Status | Is::Reclaimable | Is::ErasureSavings | Is::Chunk { .. }
         | Is::Troubled { .. } | Is::Repairs | Is::Servers | Is::ServerPlan { .. } | Is::BalancePlan | Is::Merges
         | Is::StateHash { .. } | Is::Stripe { .. } | Is::ServerEstimate { .. } => false,
@@ -152,6 +152,26 @@ pub fn of_query(
             if let Some(directory) = first_with_delegations(rows, std::mem::take(&mut footprint.totals), |_| Ok(true))?
             {
                 return Ok(Some(directory));
+            }
+        }
+        // A holder may have queued removals at or below the path, even in a directory above it.
+        Query::TrashBelow { path, .. } => {
+            let (mut directory, mut is_found) = (Ino::ROOT, true);
+            for name in path.names() {
+                match key::get(rows, &key::DentryKey::new(directory, name))? {
+                    Some(entry) if entry.directory => directory = entry.ino,
+                    Some(_) | None => {
+                        is_found = false;
+                        break;
+                    }
+                }
+            }
+            footprint.directories.extend([directory]);
+            for (delegated, _) in delegations::at_or_below(rows, directory)?
+                .into_iter()
+                .filter(|_| is_found)
+            {
+                footprint.directories.extend([delegated]);
             }
         }
         // A listing of keys leaves out those whose totals show no files.
