@@ -191,3 +191,23 @@ fn a_restore_does_not_fill_another_directory_that_has_grants_of_its_own() {
     operate(&cluster, &format!("versions restore /versioned/team --at {written}"));
     assert_eq!(operate(&cluster, "cat /versioned/team/d/secret").text(), "text");
 }
+
+#[test]
+fn the_empty_former_directory_of_a_team_hides_no_earlier_removal() {
+    let cluster = Cluster::plan().masters(1).start();
+    let (ann, _) = two_teams(&cluster);
+    operate(&cluster, "versions enable /teams");
+    operate(&cluster, "admin key grant ann /teams/a --write --history --apply");
+    ann.may(&cluster, "upload - /teams/a/early");
+    ann.may(&cluster, "rm /teams/a/early");
+    operate(&cluster, "snapshot create /teams@s");
+    operate(&cluster, "rm -r /teams/a");
+    operate(&cluster, "snapshot restore /teams/a@s");
+    // The operator's removal may have taken other files, which come back first.
+    for _ in 0..2 {
+        if !ann.may(&cluster, "ls /teams/a").contains("early") {
+            ann.may(&cluster, "trash restore -r /teams/a");
+        }
+    }
+    assert_eq!(ann.may(&cluster, "cat /teams/a/early"), "text");
+}

@@ -117,6 +117,11 @@ impl Comparison<'_> {
         {
             removals.push(within);
         }
+        // A key's own former directory stays in the trash after it has been emptied, and must not hide the earlier removals.
+        removals.retain(|(entry, _)| {
+            let is_spent = entry.entry.is_directory() && entry.entry.children == 0 && was_removed(entry);
+            !is_spent || is_gone || named.is_some() || entry.path != *path || self.rights.allows_name(path)
+        });
         removals.extend(Box::pin(self.lost_versions(which)).await?);
         let total = removals.len();
         self.replaces = if self.options.force {
