@@ -54,10 +54,18 @@ impl Client {
     /// [`crate::ErrorCode::Protocol`] if the leader is older than release 0.5.0, and any error of reaching the masters ([`Error`]).
     #[doc(hidden)]
     pub async fn agreed_time_ms(&self) -> Result<i64, Error> {
-        let answer = self.state.masters.ask(Call::Clock { wall_ms: wall_ms() }).await;
-        let leader_ms =
-            unpack!(answer, Response::Clock { wall_ms } => wall_ms).context(|| "cannot read the leader's clock")?;
+        let leader_ms = self.leader_time_ms().await?;
         Ok(wall_ms().min(leader_ms))
+    }
+
+    /// Asks the leader for its time. No change that this client makes afterwards is dated earlier.
+    ///
+    /// # Errors
+    /// As [`Self::agreed_time_ms`].
+    #[doc(hidden)]
+    pub async fn leader_time_ms(&self) -> Result<i64, Error> {
+        let answer = self.state.masters.ask(Call::Clock { wall_ms: wall_ms() }).await;
+        unpack!(answer, Response::Clock { wall_ms } => wall_ms).context(|| "cannot read the leader's clock")
     }
 
     /// Returns the time for the hint of a write that begins now, in microseconds since 1970. It follows the leader's clock.

@@ -205,7 +205,9 @@ pub fn author(state: &EarlierState) -> Option<String> {
 }
 
 /// Returns `text` as one word of a shell. The word has no character that could mislead a terminal.
-fn word(text: &str) -> String {
+#[doc(hidden)]
+#[must_use]
+pub fn word(text: &str) -> String {
     if printable(text) == text {
         return shell_word(text);
     }

@@ -347,3 +347,23 @@ fn a_user_cannot_change_the_mode_of_a_foreign_file() {
     }
     cluster.assert_clean();
 }
+
+#[test]
+fn the_printed_undo_of_a_restore_leaves_earlier_work_alone() {
+    let cluster = Cluster::plan().masters(1).start();
+    let restore = |line: &str| cluster.operator().args(line.split(' ')).run().ok().stderr;
+    put(&cluster, "/d/f", "old");
+    put(&cluster, "/d/removed", "old");
+    gabion(&cluster, "snapshot create /d@s");
+    gabion(&cluster, "rm /d/removed");
+    for (path, content) in [("/d/f", "new"), ("/d/thesis", "draft"), ("/d/thesis", "final")] {
+        put(&cluster, path, content);
+    }
+    assert!(!restore("trash restore /d/removed").contains("run: "));
+    for line in ["snapshot restore /d@s", "snapshot restore /d/f@s"] {
+        let said = restore(line);
+        assert_eq!(gabion(&cluster, "cat /d/f"), "old");
+        gabion(&cluster, said.split_once("run: gabion ").unwrap().1.trim());
+        assert_eq!(gabion(&cluster, "cat /d/f /d/thesis"), "newfinal");
+    }
+}

@@ -1,5 +1,6 @@
 //! `gabion snapshot restore`, `gabion trash restore` and `gabion versions restore`. Each chooses a source for the library's restore.
 
+use gabion_client::procedures::history;
 use gabion_client::procedures::restore::{self, Act, Choice, Options, Removals, Report, Source};
 use gabion_client::terminal::{Failure, Output, Tally, text, time};
 use gabion_client::{Error, FsPath, Ino, TrashRef};
@@ -146,6 +147,11 @@ async fn run(
         (outcome.succeeded, outcome.failures) = (plan.steps().count() as u64, plan.conflicts().to_vec());
         return finish(outcome.into(), "entry", "restored");
     }
+    // The last operation in the trash may be somebody else's, so the command that undoes this one names its time.
+    let began_ms = match plan.changes_present() && context.client.is_upgraded() {
+        true => Some(context.client.leader_time_ms().await?),
+        false => None,
+    };
     let Report {
         outcome,
         files,
@@ -166,6 +172,12 @@ async fn run(
             text::count(files + directories + enclosed, "entry"),
             text::count(trashed, "entry"),
         ));
+        if let Some(began) = began_ms.map(time::Moment) {
+            context.say(&format!(
+                "to bring back what this has replaced, run: gabion trash restore -r --force --old-permissions --at {began} {}",
+                history::word(target.as_str())
+            ));
+        }
     }
     finish(outcome.into(), "entry", "restored")
 }

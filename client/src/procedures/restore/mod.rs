@@ -127,6 +127,12 @@ impl Restore {
         self.steps.iter().filter(|step| step.act != Act::Finish)
     }
 
+    /// Returns whether a step replaces, removes, renames or changes an entry that exists. The trash or versions can undo that.
+    #[must_use]
+    pub fn changes_present(&self) -> bool {
+        self.steps().any(|step| step.present.is_some())
+    }
+
     /// Returns the entries that will not come back, because their paths are taken.
     #[must_use]
     pub fn conflicts(&self) -> &[(String, Error)] {
