@@ -203,6 +203,7 @@ fn the_empty_former_directory_of_a_team_hides_no_earlier_removal() {
     operate(&cluster, "snapshot create /teams@s");
     operate(&cluster, "rm -r /teams/a");
     operate(&cluster, "snapshot restore /teams/a@s");
+    operate(&cluster, "admin key grant ann /teams/a --write --history --apply");
     // The operator's removal may have taken other files, which come back first.
     for _ in 0..2 {
         if !ann.may(&cluster, "ls /teams/a").contains("early") {
