@@ -82,8 +82,12 @@ fn edit_may_be_audited(edit: &Edit) -> bool {
         EditAction::Write(write) => write.length.is_some(),
         // Only the upload knows whether its commit replaces a file.
         EditAction::Commit { .. } | EditAction::Compose { .. } | EditAction::CopyRange(_) => may_exist,
-        EditAction::Update
-        | EditAction::UpdateTarget
+        EditAction::Update => edit
+            .options
+            .attributes
+            .changes
+            .contains(&crate::AttributeChange::Undoable),
+        EditAction::UpdateTarget
         | EditAction::Revive { .. }
         | EditAction::Mkdir { .. }
         | EditAction::Symlink { .. }
