@@ -53,7 +53,13 @@ fn a_key_works_only_in_the_bucket_that_it_was_made_for() {
     assert_closed(&s3, &used);
     assert_closed(&s3, &unused);
 
-    gabion(&cluster, &["rm -r --now /s3/data", "snapshot restore /s3/data@old"]);
+    gabion(
+        &cluster,
+        &[
+            "rm -r --now /s3/data",
+            "snapshot restore --old-permissions /s3/data@old",
+        ],
+    );
     s3.request("DELETE", "/data?policy").ok();
     assert_eq!([&used, &unused].map(read), ["old"; 2]);
     assert_closed(&s3, &creator);

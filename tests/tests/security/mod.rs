@@ -105,7 +105,11 @@ fn two_teams(cluster: &Cluster) -> (User, User) {
     for grant in ["ann /teams/a --manage", "ann /shared --read", "bob /teams/b --manage"] {
         operate(cluster, &format!("admin key grant {grant} --apply"));
     }
-    operate(cluster, "admin key forget ann --apply");
+    // A cluster whose upgrade is unfinished refuses this, because it remembers no loss.
+    let _ = cluster
+        .operator()
+        .args(["admin", "key", "forget", "ann", "--apply"])
+        .run();
     bob.may(cluster, "upload - /teams/b/secret");
     (ann, bob)
 }
