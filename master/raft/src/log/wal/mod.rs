@@ -28,7 +28,7 @@ use self::stamp::Stamp;
 use crate::log::chain::LogError;
 use crate::space::Space;
 
-/// While this file exists, some file of the WAL has content **[format]**. Only opening the database discards them all.
+/// While this file exists, some file of the WAL has a stamp **[format]**. Only opening the database discards them all.
 const FILLED: &str = "filled";
 
 /// Opens the database in `dir`. It recycles its files if it has a [`Stamp`], with which every write must then begin.
@@ -126,21 +126,27 @@ pub(crate) fn write_synced(db: &DB, batch: &WriteBatch, space: Option<&Space>) -
 /// Returns whether the files of the WAL in `dir` were deleted or emptied, as a cleanup of `*.log` does. RocksDB would open such a
 /// database without the changes since its last flush.
 pub(crate) fn is_missing(dir: &Path) -> bool {
-    files(dir).is_ok_and(|files| files.is_empty() || dir.join(FILLED).exists() && are_empty(&files))
+    files(dir).is_ok_and(|files| files.is_empty()) || dir.join(FILLED).exists() && matches!(has_stamp(dir), Ok(false))
 }
 
-/// Records that the WAL in `dir` has content, if it does. Its files must be recycled, so that they keep some.
-pub(super) fn mark_filled(dir: &Path) -> io::Result<()> {
-    match are_empty(&files(dir)?) {
-        true => Ok(()),
-        false => durable::replace_file(&dir.join(FILLED), b"", 0o600),
+/// Records that the WAL in `dir` has been written, if it has. Its files must be recycled, so that they keep some of that.
+pub(super) fn mark_filled(dir: &Path) -> Result<(), LogError> {
+    match has_stamp(dir)? {
+        true => durable::replace_file(&dir.join(FILLED), b"", 0o600).map_err(error(dir)),
+        false => Ok(()),
     }
 }
 
-fn are_empty(files: &[(u64, PathBuf)]) -> bool {
-    files
-        .iter()
-        .all(|(_, path)| path.metadata().is_ok_and(|file| file.len() == 0))
+/// Returns whether any file of the WAL in `dir` has one of its writes.
+fn has_stamp(dir: &Path) -> Result<bool, LogError> {
+    let stamp = Stamp::read(dir)?;
+    for (_, path) in files(dir).map_err(error(dir))? {
+        let bytes = fs::read(&path).map_err(error(&path))?;
+        if stamp.is_some_and(|stamp| stamp.all_in(&bytes).next().is_some()) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Returns the numbers and paths of the WAL's files in `dir`, oldest first.

@@ -70,7 +70,12 @@ impl Stamp {
 
     /// Returns the highest sequence number of any stamp in `bytes`, or 0.
     pub(super) fn highest_in(self, bytes: &[u8]) -> u64 {
-        let candidates = bytes.windows(STAMP_BYTES).filter(|window| window[0] == self.0[0]);
-        candidates.filter_map(|window| self.decode(window)).max().unwrap_or(0)
+        self.all_in(bytes).max().unwrap_or(0)
+    }
+
+    /// Returns the sequence numbers of the stamps in `bytes`.
+    pub(super) fn all_in(self, bytes: &[u8]) -> impl Iterator<Item = u64> {
+        let candidates = bytes.windows(STAMP_BYTES).filter(move |window| window[0] == self.0[0]);
+        candidates.filter_map(move |window| self.decode(window))
     }
 }

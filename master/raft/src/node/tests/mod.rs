@@ -806,16 +806,15 @@ async fn one_master_alone_works_and_refuses_a_damaged_log() {
 
 #[gabion_simulated_kernel::test]
 async fn a_master_whose_log_files_were_deleted_or_emptied_does_not_start() {
-    for deletes in [true, false] {
+    for left in [None, Some(""), Some("\n")] {
         let mut cluster = Cluster::start(1).await;
         cluster.propose_many(0..20).await;
         cluster.kill(1).await;
         for entry in std::fs::read_dir(cluster.path(1).join(LOG_DIR)).unwrap() {
             let path = entry.unwrap().path();
-            match path.extension().is_some_and(|extension| extension == "log") {
-                true if deletes => std::fs::remove_file(path).unwrap(),
-                true => std::fs::write(path, b"").unwrap(),
-                false => {}
+            if path.extension().is_some_and(|extension| extension == "log") {
+                left.map_or_else(|| std::fs::remove_file(&path), |left| std::fs::write(&path, left))
+                    .unwrap();
             }
         }
         let refused = cluster.run(1).await.unwrap_err();
