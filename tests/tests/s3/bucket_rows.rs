@@ -67,6 +67,24 @@ fn a_key_works_only_in_the_bucket_that_it_was_made_for() {
 }
 
 #[test]
+fn a_key_that_awaits_a_bucket_does_not_get_a_former_one() {
+    let (cluster, s3) = start_alone(&[]);
+    put(&s3, "/data/k", "secret");
+    gabion(&cluster, &["snapshot create /s3@old"]);
+    for (name, leave, come_back) in [
+        ("trash", "rm -r /s3/data", "trash restore /s3/data"),
+        ("rename", "mv /s3/data /away", "mv /away /s3/data"),
+        ("snapshot", "rm -r /s3/data", "snapshot restore /s3/data@old"),
+    ] {
+        gabion(&cluster, &[leave]);
+        let newcomer = s3.add_key(&[name, "--bucket", "data"]);
+        gabion(&cluster, &[come_back]);
+        s3.request("DELETE", "/data?policy").ok();
+        assert_closed(&s3, &newcomer);
+    }
+}
+
+#[test]
 fn a_restore_does_not_fill_a_later_bucket_of_the_same_name() {
     let (cluster, s3) = start_alone(&[]);
     put(&s3, "/data/k", "secret");

@@ -14,7 +14,7 @@ use gabion_protocol::path::FsPath;
 
 use super::gaps::Gaps;
 use super::guest_grants::is_decided_elsewhere;
-use super::{delegates, keys};
+use super::{delegates, keys, s3_buckets};
 use crate::history::lookup;
 use crate::store::key::{
     self, AccessPolicyKey, Binding, Dentry, DentryKey, GrantedPathKey, Inode, InodeKey, Key as _, KeyRestriction,
@@ -190,12 +190,16 @@ pub(crate) fn inherit(tx: &mut Tx<'_>, (former, heir): (Ino, Ino), place: Ino) -
     Ok(())
 }
 
-/// Keeps the grants that await a directory from taking one that the command has brought back to its old path, at or below `top`.
+/// Keeps the grants and S3 keys that await a directory from taking one that the command has brought back to its old path, at or below `top`.
 ///
 /// Nobody has chosen their holders as its readers, so they are bound to no directory, and [`follow_changes`] suspends them.
 pub(crate) fn withhold_restored(tx: &mut Tx<'_>, top: &FsPath) -> Result<(), RowsError> {
     if !tx.is_upgraded() {
         return Ok(());
+    }
+    if let Some(directory) = present(tx.rows(), top)? {
+        let place = tx.require(&InodeKey(directory))?.parent;
+        s3_buckets::withhold_returned(tx, &DentryKey::new(place.ino, &place.name))?;
     }
     let prefix = GrantedPathKey::of(top).encode();
     for (row, mut granted) in key::scan_prefix::<GrantedPathKey>(tx.rows(), &prefix, usize::MAX)? {
@@ -224,18 +228,27 @@ pub(crate) fn follow_changes(tx: &mut Tx<'_>) -> Result<Vec<(DentryKey, Ino)>, R
         return Ok(Vec::new());
     }
     let directory = |dentry: Option<Dentry>| dentry.filter(|dentry| dentry.directory).map(|dentry| dentry.ino);
-    let (mut paths, mut departed) = (Vec::new(), Vec::new());
+    let (mut paths, mut departed, mut returned) = (Vec::new(), Vec::new(), Vec::new());
     for row in changes_of_kind(tx.changes(), Kind::Dentry as u8).filter_map(|(row, _)| DentryKey::decode(row)) {
         let former = directory(key::get(tx.base(), &row)?);
         // If the parent has lost its path, a change further up has covered this one.
-        if directory(tx.get(&row)?) != former
+        let arrived = directory(tx.get(&row)?);
+        if arrived != former
             && let Some(above) = lookup::parsed_path_of(tx.rows(), row.parent)?
         {
+            if let Some(ino) = arrived
+                && tx.require(&InodeKey(ino))?.was_named(row.parent, &row.name)
+            {
+                returned.push(row.clone());
+            }
             paths.extend(above.join(&row.name).ok());
             departed.extend(former.map(|ino| (row, ino)));
         }
     }
     paths.iter().try_for_each(|path| review(tx, path))?;
+    returned
+        .iter()
+        .try_for_each(|place| s3_buckets::withhold_returned(tx, place))?;
     Ok(departed)
 }
 

@@ -4,17 +4,23 @@
 //!
 //! Invariant: settings are current only while their directory has stayed at its path since they were stored.
 
+use std::collections::BTreeSet;
+
 use gabion_protocol::access::s3::{BUCKET_ID, CREATED, POLICY};
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{ATTRIBUTES_BYTES_MAX, DEPTH_MAX};
-use gabion_protocol::messages::master::S3BucketState;
+use gabion_protocol::messages::master::{S3BucketState, S3KeyId, S3Scope};
 
+use super::s3_keys::OwnKeys;
 use crate::migrate::s3_buckets::last_stamp;
 use crate::store::key::{
-    self, Attributes, AttributesKey, DentryKey, InodeKey, Key as _, Parent, S3Bucket, S3BucketKey,
+    self, Attributes, AttributesKey, DentryKey, InodeKey, Key as _, Parent, S3Bucket, S3BucketKey, S3RootKey,
 };
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::Tx;
+
+/// An identity that no bucket has **[format]**.
+const NO_BUCKET: &[u8] = b"none";
 
 /// Returns the row of the bucket `name` in the gateway's `root`.
 pub(crate) fn row(root: Ino, name: &str) -> S3BucketKey {
@@ -114,6 +120,45 @@ pub(crate) fn state(
         is_current,
         closed_keys: closed.map(|(key, _)| key).collect(),
     })
+}
+
+/// Returns the keys for `name` that have no bucket, and forgets the keys that were removed.
+pub(crate) fn unbound_keys(
+    tx: &Tx<'_>,
+    (root, name): (Ino, &str),
+    bucket: &mut S3Bucket,
+) -> Result<BTreeSet<S3KeyId>, RowsError> {
+    let mut keys = BTreeSet::new();
+    for (key, stored) in OwnKeys::at_any_path(tx.rows(), root)?.list(tx.rows(), "", usize::MAX)? {
+        if matches!(&stored.key.scope, S3Scope::Bucket(own) if own == name) {
+            keys.insert(S3KeyId {
+                name: key,
+                number: stored.number,
+                is_guest: false,
+            });
+        }
+    }
+    let bound = &mut bucket.bound_keys;
+    bound.retain(|key, _| key.is_guest || keys.contains(key));
+    keys.retain(|key| !bound.contains_key(key));
+    Ok(keys)
+}
+
+/// Keeps the keys that await a bucket at `place` from taking a former one, which the command has brought back there.
+pub(super) fn withhold_returned(tx: &mut Tx<'_>, place: &DentryKey) -> Result<(), RowsError> {
+    if tx.get(&S3RootKey(place.parent))?.is_none() {
+        return Ok(());
+    }
+    let row = row(place.parent, &place.name);
+    let mut bucket = tx.get(&row)?.unwrap_or_default();
+    let keys = unbound_keys(tx, (row.root, &row.name), &mut bucket)?;
+    if !keys.is_empty() {
+        bucket
+            .bound_keys
+            .extend(keys.into_iter().map(|key| (key, NO_BUCKET.to_vec())));
+        tx.put(&row, &bucket);
+    }
+    Ok(())
 }
 
 /// Deletes the rows of the buckets in `root`, if it has had any.

@@ -1,15 +1,12 @@
 //! Stores the access settings of S3 buckets, and binds keys to buckets. `access::s3_buckets` says which of them are valid.
 
-use std::collections::BTreeSet;
-
 use gabion_protocol::access::s3::{BUCKET_ID, CREATED};
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::ATTRIBUTES_BYTES_MAX;
 use gabion_protocol::messages::encode;
-use gabion_protocol::messages::master::{AttributeChange, S3KeyId, S3Scope};
+use gabion_protocol::messages::master::AttributeChange;
 
 use super::mirror_guard;
-use crate::access::s3_keys::OwnKeys;
 use crate::access::{protection, s3_buckets};
 use crate::store::hooks::AttributeEdit;
 use crate::store::key::{self, Attributes, AttributesKey, DentryKey, InodeKey, S3Bucket, S3RootKey};
@@ -78,7 +75,7 @@ pub(crate) fn bind_to_departed(tx: &mut Tx<'_>, place: &DentryKey, directory: In
     }
     let row = s3_buckets::row(place.parent, &place.name);
     let mut bucket = tx.get(&row)?.unwrap_or_default();
-    let keys = unbound_keys(tx, (row.root, &row.name), &mut bucket)?;
+    let keys = s3_buckets::unbound_keys(tx, (row.root, &row.name), &mut bucket)?;
     if !keys.is_empty() {
         let attributes = key::get(tx.base(), &AttributesKey(directory))?.unwrap_or_default();
         let identity = s3_buckets::identity(&attributes).cloned();
@@ -90,24 +87,6 @@ pub(crate) fn bind_to_departed(tx: &mut Tx<'_>, place: &DentryKey, directory: In
     Ok(())
 }
 
-/// Returns the keys for `name` that have no bucket, and forgets the keys that were removed.
-fn unbound_keys(tx: &Tx<'_>, (root, name): (Ino, &str), bucket: &mut S3Bucket) -> Result<BTreeSet<S3KeyId>, RowsError> {
-    let mut keys = BTreeSet::new();
-    for (key, stored) in OwnKeys::at_any_path(tx.rows(), root)?.list(tx.rows(), "", usize::MAX)? {
-        if matches!(&stored.key.scope, S3Scope::Bucket(own) if own == name) {
-            keys.insert(S3KeyId {
-                name: key,
-                number: stored.number,
-                is_guest: false,
-            });
-        }
-    }
-    let bound = &mut bucket.bound_keys;
-    bound.retain(|key, _| key.is_guest || keys.contains(key));
-    keys.retain(|key| !bound.contains_key(key));
-    Ok(keys)
-}
-
 /// Binds the keys for the name at `place` that have no bucket to `directory`.
 fn bind(
     tx: &Tx<'_>,
@@ -115,7 +94,7 @@ fn bind(
     (directory, attributes): (Ino, &mut Attributes),
     bucket: &mut S3Bucket,
 ) -> Result<(), RowsError> {
-    let keys = unbound_keys(tx, place, bucket)?;
+    let keys = s3_buckets::unbound_keys(tx, place, bucket)?;
     if !keys.is_empty()
         && !attributes.extended.contains_key(BUCKET_ID)
         && !mirror_guard::is_read_only(tx.rows(), directory)?
