@@ -205,14 +205,22 @@ fn warn_of_suspended_grants(context: &Context, suspended: &[KeyInfo]) {
     let mut holders = BTreeMap::<_, BTreeSet<String>>::new();
     for key in suspended {
         for grant in key.grants.iter().flatten() {
-            let (_, directory) = describe_grant(grant);
-            holders.entry(directory).or_default().insert(key.identity.id.clone());
+            holders
+                .entry(grant.path.clone())
+                .or_default()
+                .insert(key.identity.id.clone());
         }
     }
     for (path, names) in holders {
         let names = Vec::from_iter(names).join(", ");
-        let warning =
-            format!("warning: {path} is granted to {names}, but that is suspended until the same directory is back");
+        let warning = match history_of(&path) {
+            Some(path) => format!(
+                "warning: the history of {path} is suspended for {names} until you grant it again with --history"
+            ),
+            None => {
+                format!("warning: {path} is granted to {names}, but that is suspended until the same directory is back")
+            }
+        };
         context.say(&text::printable(&warning));
     }
 }
