@@ -9,6 +9,8 @@ import time
 
 import pytest
 
+from gabionfs.fsspec import GabionFileSystem
+
 
 def run(cluster, line):
     return subprocess.check_output(line.split(), env=os.environ | cluster.env, cwd=cluster.directory)
@@ -75,14 +77,19 @@ def test_grants_apply(fs, cluster, root):
 
 def test_a_withdrawn_directory_does_not_look_removed(fs, cluster, root):
     fs.write_many({f"{root}/a/f": b"", f"{root}/b/f": b""}, parents=True)
+    fs.symlink("../b/f", f"{root}/a/link")
     run(cluster, "gabion-master keys issue --root keys/root.key --role client --id job --out job.key")
     for change in f"grant job {root}/a --read", f"grant job {root}/b --read", f"withdraw job {root}/b":
         run(cluster, f"gabion admin key {change} --apply")
     with cluster.connect(key_file=cluster.directory / "job.key") as job:
         with pytest.raises(PermissionError, match="lost a grant"):
             list(job.find(root))
+        spec = GabionFileSystem(client=job)
+        with pytest.raises(PermissionError, match="lost a grant"):
+            spec.find(f"{root}/a")
         run(cluster, "gabion admin key forget job --apply")
         assert job.listdir(root) == ["a"]
+        assert [info["type"] for info in spec.ls(f"{root}/a")] == ["file", "link"]
 
 
 def test_an_open_file_survives_encoding_and_a_crash(new_cluster):

@@ -11,6 +11,7 @@ from contextlib import suppress
 from dataclasses import asdict
 from datetime import UTC, datetime
 from glob import has_magic
+from pathlib import PurePosixPath
 from typing import Any, TypeAlias
 
 from fsspec.asyn import AsyncFileSystem, get_loop
@@ -167,10 +168,23 @@ class GabionFileSystem(KeyHidingFileSystem, metaclass=_Instances):
     async def _listed(self, entry: Entry) -> Info:
         """Describe an entry of a directory. A symlink to a file counts as that file, so that datasets include it."""
         if entry.is_symlink():
-            with suppress(PermissionError):
+            try:
                 if await self._aio.isfile(entry):
                     return await self._info(entry.path) | {"islink": True, "destination": entry.target}
+            except PermissionError:
+                await self._require_no_lost_grant(posixpath.join(posixpath.dirname(entry.path), entry.target or ""))
         return _describe(entry)
+
+    async def _require_no_lost_grant(self, path: str) -> None:
+        """Fail if a lost grant hides `path`. A symlink to it would stop counting as a file, and so look removed."""
+        for above in PurePosixPath(posixpath.normpath(path)).parents:
+            try:
+                await self._aio.lstat(str(above))
+            except (PermissionError, FileNotFoundError, NotADirectoryError):
+                continue
+            with suppress(NotADirectoryError):
+                await self._aio.listdir(str(above))
+            return
 
     async def _ls(self, path: str, detail: bool = True, **kwargs: Any) -> list[Any]:
         take("ls", kwargs, "walk_errors")
