@@ -114,9 +114,9 @@ impl Node {
         }
     }
 
-    /// Whether this may be a directory that the key can only pass through. The masters hide the real mode and size of such a directory.
+    /// Whether this may be a directory that the key can only pass through. The masters hide the real mode of such a directory.
     pub(crate) fn may_be_bare(&self) -> bool {
-        self.is_directory() && (self.mode, self.length) == (0o555, 0)
+        self.is_directory() && self.mode == 0o555
     }
 
     /// Returns an entry of which only the kind is known.

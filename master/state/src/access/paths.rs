@@ -1,12 +1,15 @@
 //! Checks paths against the rights of a confined key, and shows the ancestors of its grants as bare directories.
 
+use std::collections::BTreeSet;
+
 use gabion_protocol::access::{Reach, Right, Rights};
 use gabion_protocol::keys::guest_home;
 use gabion_protocol::messages::master::Entry;
 use gabion_protocol::path::FsPath;
 
 use super::granted_directories;
-use crate::store::key::TrashRecord;
+use crate::history::lookup;
+use crate::store::key::{self, TotalKey, TrashRecord};
 use crate::store::reply::Refusal;
 use crate::store::rows::{Rows, RowsError};
 
@@ -81,12 +84,30 @@ pub(crate) fn reach(rows: &dyn Rows, path: &str) -> Reach {
     rows.rights().map_or(Reach::Inside, |rights| rights.reach(path))
 }
 
-/// Returns the entry of a directory without what it would reveal about other teams' files.
-pub(crate) fn bare(entry: Entry) -> Entry {
-    Entry {
-        length: 0,
-        children: 0,
+/// Returns the entry of a directory without what it would reveal about other teams' files. If it `is_live`, its totals are those of
+/// what the reader of `rows` can see below it.
+pub(crate) fn bare(rows: &dyn Rows, entry: Entry, is_live: bool) -> Result<Entry, RowsError> {
+    let (mut length, mut children, mut ways) = (0, 0, BTreeSet::new());
+    if let Some(rights) = rows.rights().filter(|_| is_live)
+        && let Some(top) = lookup::parsed_path_of(rows, entry.ino)?
+    {
+        let paths = rights.grants.iter().map(|grant| &grant.path);
+        for path in paths.filter(|path| top.holds(path) && !path.is_in_snapshot()) {
+            let is_nested = path
+                .parent_and_name()
+                .is_none_or(|(above, _)| rights.allows(Right::Read, &above));
+            if !is_nested && let Some(directory) = granted_directories::present(rows, path)? {
+                let total = key::require(rows, &TotalKey(directory))?;
+                (length, children) = (length + total.bytes, children + total.files + total.directories);
+                let names = Vec::from_iter(path.names());
+                ways.extend((top.names().count()..names.len()).map(|depth| names[..=depth].to_vec()));
+            }
+        }
+    }
+    Ok(Entry {
+        length,
+        children: children + ways.len() as u64,
         mode: BARE_MODE,
         ..entry
-    }
+    })
 }

@@ -103,7 +103,7 @@ fn existing(tx: &Tx<'_>, path: &FsPath) -> Result<Option<Outcome>, ApplyError> {
         && dentry.directory
     {
         return Ok(Some(match answer(tx, &way.path, dentry.ino)? {
-            Outcome::Entry(entry) if reach == Reach::Ancestor => Outcome::Entry(paths::bare(entry)),
+            Outcome::Entry(entry) if reach == Reach::Ancestor => Outcome::Entry(paths::bare(tx.rows(), entry, true)?),
             outcome => outcome,
         }));
     }

@@ -75,7 +75,10 @@ impl Place {
     /// Returns the entry that clients get for the inode, under the name `name`.
     pub fn entry(&self, rows: &dyn Rows, name: &str) -> Result<Entry, RowsError> {
         let entry = lookup::entry_at(rows, name, self.ino, &self.inode, self.at)?;
-        Ok(if self.is_bare { paths::bare(entry) } else { entry })
+        match self.is_bare {
+            true => paths::bare(rows, entry, self.at.is_none()),
+            false => Ok(entry),
+        }
     }
 }
 

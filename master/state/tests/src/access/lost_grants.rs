@@ -111,3 +111,20 @@ fn many_losses_take_little_room_and_none_is_forgotten() {
         assert!(keys::restriction(&machine.rows, &identity("ann")).unwrap().lost.len() <= GRANTS_MAX);
     }
 }
+
+#[test]
+fn the_size_of_a_directory_above_the_grants_is_that_of_what_the_key_sees() {
+    let (mut machine, mut root) = cluster();
+    for at in ["/a/b/f", "/a/b/c/f", "/a/e/f", "/a/hidden", "/d/hidden"] {
+        root.put(&mut machine, at);
+    }
+    for at in ["/a/b", "/a/b/c", "/a/b/.snapshot", "/a/e"] {
+        machine.change_keys(grant("ann", at, Right::Read));
+    }
+    let bytes = 3 * read::stat(&machine.rows, &path("/a/b/f")).unwrap().length;
+    let seen = ["/", "/a"].map(|at| machine.read_as("ann", |rows| read::stat(rows, &path(at)).unwrap()));
+    assert_eq!(
+        seen.map(|entry| (entry.length, entry.children)),
+        [(bytes, 7), (bytes, 6)]
+    );
+}
