@@ -7,9 +7,8 @@ import random
 import subprocess
 import time
 
+import fsspec
 import pytest
-
-from gabionfs.fsspec import GabionFileSystem
 
 
 def run(cluster, line):
@@ -84,7 +83,7 @@ def test_a_withdrawn_directory_does_not_look_removed(fs, cluster, root):
     with cluster.connect(key_file=cluster.directory / "job.key") as job:
         with pytest.raises(PermissionError, match="lost a grant"):
             list(job.find(root))
-        spec = GabionFileSystem(client=job)
+        spec = fsspec.filesystem("gabion", key_file=str(cluster.directory / "job.key"))
         with pytest.raises(PermissionError, match="lost a grant"):
             spec.find(f"{root}/a")
         run(cluster, "gabion admin key forget job --apply")
