@@ -29,7 +29,7 @@ use crate::log::chain::LogError;
 use crate::space::Space;
 
 /// While this file exists, some file of the WAL has a stamp **[format]**. Only opening the database discards them all.
-const FILLED: &str = "filled";
+pub(crate) const FILLED: &str = "filled";
 
 /// Opens the database in `dir`. It recycles its files if it has a [`Stamp`], with which every write must then begin.
 ///

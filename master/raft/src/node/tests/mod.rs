@@ -512,6 +512,8 @@ async fn damage_anywhere_in_the_log_ends_the_master() {
     let mut cluster = stopped_with_old_entries().await;
     let log_dir = cluster.path(1).join(LOG_DIR);
     let flip_bit = |index| {
+        // These writes have no stamps.
+        let _ = std::fs::remove_file(log_dir.join(crate::log::wal::FILLED));
         let log = rocksdb::DB::open(&Memory::new(MemoryLimits::default()).log_options(), &log_dir).unwrap();
         let key = crate::log::keys::entry(index);
         let mut entry = log.get(key).unwrap().unwrap();

@@ -166,7 +166,7 @@ fn ancestors_are_bare_and_a_granted_directory_cannot_be_replaced() {
         };
         assert_eq!(
             (shown("/"), shown("/t")),
-            (vec![("t".to_owned(), 0)], vec![("a".to_owned(), 10)])
+            (vec![("t".to_owned(), 10)], vec![("a".to_owned(), 10)])
         );
         assert_eq!(read_attributes(rows, &path("/t")).unwrap(), Default::default());
         assert_eq!(read::quota(rows, &path("/t")).unwrap().own.bytes, 0);

@@ -549,7 +549,7 @@ fn tell(world: &mut World, story: &str) {
         let words = Vec::from_iter(step.split(' ').map(|word| format!("/v/{word}")));
         match (words[0].as_str(), &words[1..]) {
             ("/v/mv", [from, to]) => world.run(rename(from, to, false)),
-            ("/v/mkdir", [at]) => world.run(mkdir(at)),
+            ("/v/mkdir", [at]) => world.run(mkdir(at)).inspect(|_| world.set_access(at, 0o755, "ann")),
             ("/v/destroy", [at]) => world.run(remove(at, true)),
             _ => world.act(&words[1], EditAction::Trash { recursive: true }),
         }
