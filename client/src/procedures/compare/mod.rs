@@ -114,7 +114,7 @@ pub async fn trees(
         let what = (&options.selection, Keep::Content);
         let mut here = Listing::local_in_background(local, what, false).await?;
         let mut there = Listing::remote(client, remote, what, false).await?;
-        let hidden = hidden::take(client, (remote, &there), &mut here, before.rights, what.0.dereference).await?;
+        let hidden = hidden::take(client, (remote, &there), &mut here, before.rights).await?;
         there.failures.extend(hidden.into_iter().map(|name| {
             let message = format!("your key cannot see whether {name} exists on the cluster");
             let help = "ask for a grant that covers it, or exclude it";

@@ -158,15 +158,7 @@ async fn decide(
     here.local_names.extend(there.local_names.drain());
     let names = LocalNames(Arc::new(std::mem::take(&mut here.local_names)));
     if let Some(before) = rights {
-        for name in hidden::take(
-            client,
-            (remote, &there),
-            &mut here,
-            before,
-            options.selection.dereference,
-        )
-        .await?
-        {
+        for name in hidden::take(client, (remote, &there), &mut here, before).await? {
             control.note(&format!(
                 "not removing {name}: your key cannot see whether it exists in the source"
             ));

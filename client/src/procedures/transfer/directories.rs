@@ -2,7 +2,7 @@
 
 use std::os::unix::fs::MetadataExt as _;
 
-use gabion_protocol::permissions::{NewEntry, OWNER_BITS};
+use gabion_protocol::permissions::NewEntry;
 
 use super::context::Context;
 use super::permissions;
@@ -25,7 +25,6 @@ pub(super) async fn create(context: &Context, step: &Step) -> Result<(), Error> 
             let found = on_disk_thread(move || Ok(acls::foreign(&path))).await?;
             (step.node.mode, found.is_some())
         }
-        Place::Cluster(_) if step.node.may_be_bare() => (OWNER_BITS, false),
         Place::Local(_) | Place::Cluster(_) => (step.node.mode, step.node.has_foreign_acl),
     };
     let asked = |umask| permissions::for_copy((mode, has_foreign_acl), NewEntry::Directory, preserves, umask);

@@ -47,8 +47,8 @@ impl Keep {
     /// Returns what must be read with each entry of the cluster.
     pub(crate) fn filter(self) -> AttributeFilter {
         let fields: &[Computed] = match self {
-            Self::Content => &[],
-            Self::Metadata | Self::Everything => &[Computed::Posix, Computed::Ordinary],
+            Self::Content => &[Computed::Bare],
+            Self::Metadata | Self::Everything => &[Computed::Bare, Computed::Posix, Computed::Ordinary],
         };
         AttributeFilter::computed(fields, [content_hash::ATTRIBUTE, WINDOWS_ACL])
     }

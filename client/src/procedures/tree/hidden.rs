@@ -16,7 +16,6 @@ pub(crate) async fn take(
     (root, source): (&FsPath, &Listing),
     target: &mut Listing,
     before: Rights,
-    follows_symlinks: bool,
 ) -> Result<Vec<String>, Error> {
     // A grant may have changed during the listing.
     let (now, (root, _)) = tokio::try_join!(client.rights(), client.resolve(root))?;
@@ -25,9 +24,10 @@ pub(crate) async fn take(
     if is_inside("/") {
         return Ok(Vec::new());
     }
-    let partial = source.nodes.iter().filter(|(name, node)| {
-        node.is_directory() && (!is_inside(&live_path(&root, name)) || follows_symlinks && node.may_be_bare())
-    });
+    let partial = source
+        .nodes
+        .iter()
+        .filter(|(name, node)| node.is_directory() && (!is_inside(&live_path(&root, name)) || node.is_bare));
     let mut partial = HashSet::<&str>::from_iter(partial.map(|(name, _)| name.as_str()));
     if root.name() == Some(SNAPSHOT_DIRECTORY) && lacks_lost_names(client, &root).await? {
         partial.insert("");

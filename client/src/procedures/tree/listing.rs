@@ -39,14 +39,18 @@ pub(crate) struct Node {
     pub(crate) hash: Option<Box<ContentHash>>,
     /// Whether it is a pipe: its length is not known, and it can be read only once.
     pub(crate) is_pipe: bool,
+    /// Whether it is a directory that the key can only pass through.
+    pub(crate) is_bare: bool,
     /// Everything else about it, if more than its content is kept.
     pub(crate) details: Option<Box<Details>>,
 }
 
 impl Node {
     /// Describes an entry of the cluster that was read with the [filter](Keep::filter) of `keep`.
-    pub(crate) fn of_remote(mut found: Metadata, keep: Keep) -> Self {
+    pub(crate) fn of_remote(found: Metadata, keep: Keep) -> Self {
+        let mut found = found.for_copy();
         Self {
+            is_bare: found.is_bare,
             version: Some(found.version()),
             hash: ContentHash::recorded(&found).map(Box::new),
             has_foreign_acl: found.attribute(WINDOWS_ACL).is_some(),
@@ -114,11 +118,6 @@ impl Node {
         }
     }
 
-    /// Whether this may be a directory that the key can only pass through. The masters hide the real mode of such a directory.
-    pub(crate) fn may_be_bare(&self) -> bool {
-        self.is_directory() && self.mode == 0o555
-    }
-
     /// Returns an entry of which only the kind is known.
     pub(crate) fn of(kind: EntryKind) -> Self {
         Self {
@@ -131,6 +130,7 @@ impl Node {
             version: None,
             hash: None,
             is_pipe: false,
+            is_bare: false,
             details: None,
         }
     }

@@ -69,6 +69,7 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
                 .filter(|_| shows_settings)
                 .map(VersionState::Directory)
                 .map(Box::new),
+            is_bare: filter.wants(Computed::Bare),
             ..Metadata::new(entry)
         });
     }
@@ -150,6 +151,7 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
             .filter(|own| *own != DirectorySettings::default())
             .map(Box::new),
         s3_bucket,
+        is_bare: false,
     })
 }
 

@@ -8,7 +8,7 @@ use crate::messages::master::{Age, AttributeFilter, Attributes, Computed, Direct
 use crate::messages::{decode, encode};
 
 /// The name of each field, in the order of the variants.
-const NAMES: [(Computed, &str); 16] = [
+const NAMES: [(Computed, &str); 17] = [
     (Computed::EntriesStamp, "\0entries"),
     (Computed::HoleBytes, "\0holes"),
     (Computed::Posix, "\0posix"),
@@ -25,6 +25,7 @@ const NAMES: [(Computed, &str); 16] = [
     (Computed::EntryOnly, "\0entry-only"),
     (Computed::S3Bucket, "\0s3-bucket"),
     (Computed::Complete, "\0complete"),
+    (Computed::Bare, "\0bare"),
 ];
 
 fn name_of(field: Computed) -> &'static str {
@@ -66,6 +67,7 @@ impl Serialize for Extended<'_> {
         add(Computed::DirectoryUse, directory_use.map(encode));
         add(Computed::Settings, found.settings.as_ref().map(encode));
         add(Computed::S3Bucket, found.s3_bucket.as_ref().map(encode));
+        add(Computed::Bare, found.is_bare.then(Vec::new));
         let computed = values.iter().map(|(name, value)| (*name, value));
         let stored = found.attributes.extended.iter();
         let mut list = serializer.serialize_seq(Some(values.len() + found.attributes.extended.len()))?;
@@ -92,6 +94,7 @@ fn set_field(found: &mut Metadata, name: &str, value: &[u8]) -> Option<()> {
         Computed::DirectoryUse => found.directory_use = decode(value).ok()?,
         Computed::Settings => found.settings = decode(value).ok(),
         Computed::S3Bucket => found.s3_bucket = decode(value).ok(),
+        Computed::Bare => found.is_bare = true,
         Computed::Ordinary | Computed::Symlinks | Computed::EntryOnly | Computed::Complete => return None,
     }
     Some(())
@@ -191,6 +194,7 @@ mod tests {
             }),
             versions: Some(Box::new(VersionState::File(VersionInfo::default()))),
             omits_user_attributes: true,
+            is_bare: true,
             age: Age {
                 ms: Some(5),
                 is_complete: true,

@@ -9,7 +9,7 @@ use crate::messages::master::{
     VersionInfo, VersionState, Versioning,
 };
 use crate::path::FsPath;
-use crate::permissions::{ACL_ATTRIBUTES, PastAccess};
+use crate::permissions::{ACL_ATTRIBUTES, OWNER_BITS, PastAccess};
 
 /// An [`Entry`] with its version, its times, its directory and its attributes, all of one moment.
 ///
@@ -55,6 +55,8 @@ pub struct Metadata {
     pub settings: Option<Box<DirectorySettings>>,
     /// What decides the access to a live directory as an S3 bucket. The masters return it once the upgrade is finished.
     pub s3_bucket: Option<Box<S3BucketState>>,
+    /// Whether this is a directory above the key's grants. Its mode is made up, and it shows only the names that lead to grants.
+    pub is_bare: bool,
 }
 
 impl Metadata {
@@ -79,7 +81,17 @@ impl Metadata {
             directory_use: DirectoryUse::default(),
             settings: None,
             s3_bucket: None,
+            is_bare: false,
         }
+    }
+
+    /// Returns this as the source of a copy. The real mode of a bare directory is hidden, so its copy must be private.
+    #[must_use]
+    pub fn for_copy(mut self) -> Self {
+        if self.is_bare {
+            self.entry.mode = OWNER_BITS;
+        }
+        self
     }
 
     /// Returns the version of the content.
@@ -224,6 +236,8 @@ pub enum Computed {
     S3Bucket,
     /// No field. A listing fails with [`crate::ErrorCode::WrongRole`] if it may lack names because the key has lost a grant.
     Complete,
+    /// The field `is_bare`.
+    Bare,
 }
 
 /// The extended attributes and the computed fields that an answer should have.
