@@ -76,7 +76,8 @@ def test_grants_apply(fs, cluster, root):
 
 def test_a_withdrawn_directory_does_not_look_removed(fs, cluster, root):
     fs.write_many({f"{root}/a/f": b"", f"{root}/b/f": b""}, parents=True)
-    fs.symlink("../b/f", f"{root}/a/link")
+    fs.symlink(f"{root}/b", f"{root}/a/other")
+    fs.symlink("../a/other/f", f"{root}/a/link")
     run(cluster, "gabion-master keys issue --root keys/root.key --role client --id job --out job.key")
     for change in f"grant job {root}/a --read", f"grant job {root}/b --read", f"withdraw job {root}/b":
         run(cluster, f"gabion admin key {change} --apply")
@@ -85,10 +86,10 @@ def test_a_withdrawn_directory_does_not_look_removed(fs, cluster, root):
             list(job.find(root))
         spec = fsspec.filesystem("gabion", key_file=str(cluster.directory / "job.key"))
         with pytest.raises(PermissionError, match="lost a grant"):
-            spec.find(f"{root}/a")
+            spec.glob(f"{root}/a/l*")
         run(cluster, "gabion admin key forget job --apply")
         assert job.listdir(root) == ["a"]
-        assert [info["type"] for info in spec.ls(f"{root}/a")] == ["file", "link"]
+        assert [info["type"] for info in spec.ls(f"{root}/a")] == ["file", "link", "link"]
 
 
 def test_an_open_file_survives_encoding_and_a_crash(new_cluster):

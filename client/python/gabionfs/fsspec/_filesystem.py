@@ -11,7 +11,6 @@ from contextlib import suppress
 from dataclasses import asdict
 from datetime import UTC, datetime
 from glob import has_magic
-from pathlib import PurePosixPath
 from typing import Any, TypeAlias
 
 from fsspec.asyn import AsyncFileSystem, get_loop
@@ -39,6 +38,7 @@ from ._transaction import Pending, Transaction
 Info: TypeAlias = dict[str, Any]
 Bound: TypeAlias = int | None
 
+_STEPS_MAX = 4096
 _CLIENT_OPTIONS = frozenset(inspect.signature(Client).parameters)
 _CONDITIONS = ("if_version", "overwrite")
 _WRITE_OPTIONS = (*_CONDITIONS, "replicas")
@@ -172,19 +172,25 @@ class GabionFileSystem(KeyHidingFileSystem, metaclass=_Instances):
                 if await self._aio.isfile(entry):
                     return await self._info(entry.path) | {"islink": True, "destination": entry.target}
             except PermissionError:
-                await self._require_no_lost_grant(posixpath.join(posixpath.dirname(entry.path), entry.target or ""))
+                await self._require_no_lost_grant(entry.path)
         return _describe(entry)
 
     async def _require_no_lost_grant(self, path: str) -> None:
         """Fail if a lost grant hides `path`. A symlink to it would stop counting as a file, and so look removed."""
-        for above in PurePosixPath(posixpath.normpath(path)).parents:
+        directory, names = "/", path.split("/")
+        # The masters have just followed these symlinks, so the limit matters only if they change.
+        for _ in range(_STEPS_MAX):
+            if not names:
+                return
             try:
-                await self._aio.lstat(str(above))
-            except (PermissionError, FileNotFoundError, NotADirectoryError):
-                continue
-            with suppress(NotADirectoryError):
-                await self._aio.listdir(str(above))
-            return
+                entry = await self._aio.lstat(step := posixpath.normpath(posixpath.join(directory, names.pop(0))))
+            except PermissionError:
+                await self._aio.listdir(directory)
+                return
+            if entry.target is None:
+                directory = step
+            else:
+                directory, names = "/" if entry.target.startswith("/") else directory, entry.target.split("/") + names
 
     async def _ls(self, path: str, detail: bool = True, **kwargs: Any) -> list[Any]:
         take("ls", kwargs, "walk_errors")
