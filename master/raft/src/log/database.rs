@@ -23,14 +23,8 @@ impl Database {
 
     /// Gives a log that recycles its files some to begin with. Call this before the first write. It waits for the disk.
     pub(crate) fn warm_up(&self, buffer_bytes: usize) {
-        if self.stamp.is_none() {
-            return;
-        }
-        if warm_up::is_worthwhile(&self.db, self.stamp, buffer_bytes) {
+        if self.stamp.is_some() && warm_up::is_worthwhile(&self.db, self.stamp, buffer_bytes) {
             warm_up::run(&self.db, self.stamp, buffer_bytes);
-        }
-        if let Err(error) = wal::mark_filled(self.db.path()) {
-            tracing::warn!(%error, "cannot record that the raft log has been written");
         }
     }
 }

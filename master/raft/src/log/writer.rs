@@ -22,7 +22,7 @@ use tokio::sync::mpsc;
 use crate::log::database::Database;
 use crate::log::keys::Row;
 use crate::log::wal::stamp::{Stamp, new_batch};
-use crate::log::wal::write_synced;
+use crate::log::wal::{self, write_synced};
 use crate::space::Space;
 
 /// A batch that has reached this many bytes is written although more is queued: a larger sync would only add latency.
@@ -90,6 +90,7 @@ pub(super) fn run(
     mut queue: mpsc::Receiver<Operation>,
     stats: &WriterStats,
 ) {
+    let mut marked = None;
     while let Some(first) = queue.blocking_recv() {
         #[cfg(test)]
         drop(stats.gate.blocking_lock());
@@ -108,7 +109,15 @@ pub(super) fn run(
             }
         }
         let started = Instant::now();
-        if let Err(error) = write_synced(db, &batch, space).and_then(|()| confirm(db, stamp, space)) {
+        let written = write_synced(db, &batch, space).and_then(|()| {
+            // This comes before the confirmation, which may begin a file that is not durable yet.
+            let generation = stamp.and_then(|_| wal::generation(db));
+            if std::mem::replace(&mut marked, generation) != generation {
+                wal::mark_filled(db);
+            }
+            confirm(db, stamp, space)
+        });
+        if let Err(error) = written {
             tracing::error!(%error, path = %db.path().display(), "cannot write the raft log; aborting the process");
             std::process::abort();
         }

@@ -21,6 +21,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use gabion_protocol::{durable, record_files, wal_tail};
+use rocksdb::properties::CURRENT_SUPER_VERSION_NUMBER;
 use rocksdb::{DB, DBRecoveryMode, Options, WriteBatch, WriteOptions};
 
 use self::records::Flaw;
@@ -28,7 +29,8 @@ use self::stamp::Stamp;
 use crate::log::chain::LogError;
 use crate::space::Space;
 
-/// While this file exists, some file of the WAL has a stamp **[format]**. Only opening the database discards them all.
+/// This file has a number. While it exists, a file of the WAL with that number or a higher one has a stamp **[format]**.
+/// Only opening the database discards them all.
 pub(crate) const FILLED: &str = "filled";
 
 /// Opens the database in `dir`. It recycles its files if it has a [`Stamp`], with which every write must then begin.
@@ -126,27 +128,41 @@ pub(crate) fn write_synced(db: &DB, batch: &WriteBatch, space: Option<&Space>) -
 /// Returns whether the files of the WAL in `dir` were deleted or emptied, as a cleanup of `*.log` does. RocksDB would open such a
 /// database without the changes since its last flush.
 pub(crate) fn is_missing(dir: &Path) -> bool {
-    files(dir).is_ok_and(|files| files.is_empty()) || dir.join(FILLED).exists() && matches!(has_stamp(dir), Ok(false))
+    files(dir).is_ok_and(|files| files.is_empty() || matches!(lacks_stamp(dir, &files), Ok(true)))
 }
 
-/// Records that the WAL in `dir` has been written, if it has. Its files must be recycled, so that they keep some of that.
-pub(super) fn mark_filled(dir: &Path) -> Result<(), LogError> {
-    match has_stamp(dir)? {
-        true => durable::replace_file(&dir.join(FILLED), b"", 0o600).map_err(error(dir)),
-        false => Ok(()),
-    }
-}
-
-/// Returns whether any file of the WAL in `dir` has one of its writes.
-fn has_stamp(dir: &Path) -> Result<bool, LogError> {
-    let stamp = Stamp::read(dir)?;
-    for (_, path) in files(dir).map_err(error(dir))? {
-        let bytes = fs::read(&path).map_err(error(&path))?;
-        if stamp.is_some_and(|stamp| stamp.all_in(&bytes).next().is_some()) {
-            return Ok(true);
+fn lacks_stamp(dir: &Path, files: &[(u64, PathBuf)]) -> Result<bool, LogError> {
+    let (Ok(filled), Some(stamp)) = (fs::read_to_string(dir.join(FILLED)), Stamp::read(dir)?) else {
+        return Ok(false);
+    };
+    // A power cut can leave the number unwritten.
+    let first = filled.parse().unwrap_or(0);
+    for (_, path) in files.iter().filter(|(number, _)| *number >= first) {
+        if stamp.all_in(&fs::read(path).map_err(error(path))?).next().is_some() {
+            return Ok(false);
         }
     }
-    Ok(false)
+    Ok(true)
+}
+
+/// Records which file of the WAL of `db` is in use. Call this after a synced write with a stamp. It does not wait for the disk.
+pub(super) fn mark_filled(db: &DB) {
+    let mark = || {
+        // After an error, RocksDB can begin a file without a write.
+        let is_written = |(_, path): &(u64, PathBuf)| path.metadata().is_ok_and(|file| file.len() > 0);
+        let newest = files(db.path())?.into_iter().rfind(is_written);
+        newest.map_or(Ok(()), |(number, _)| {
+            fs::write(db.path().join(FILLED), number.to_string())
+        })
+    };
+    if let Err(error) = mark() {
+        tracing::warn!(%error, "cannot record which file of the raft log is in use");
+    }
+}
+
+/// Returns a number that changes whenever `db` moves on to another file of its WAL.
+pub(super) fn generation(db: &DB) -> Option<u64> {
+    db.property_int_value(CURRENT_SUPER_VERSION_NUMBER).ok().flatten()
 }
 
 /// Returns the numbers and paths of the WAL's files in `dir`, oldest first.

@@ -107,6 +107,22 @@ async fn commits_overwrite_the_same_two_files_from_the_start() {
 }
 
 #[kernel::test]
+async fn the_loss_of_the_newest_file_is_noticed_although_an_older_one_has_stamps() {
+    let dir = TempDir::new().unwrap();
+    let (mut log, _writer) = open_recycling(dir.path());
+    for index in 0..200 {
+        log.blocking_append([entry(1, index, 4000)]).await.unwrap();
+        assert!(!is_missing(dir.path()), "{index}");
+    }
+    log.save_vote(&Vote::new(2, 1)).await.unwrap();
+    let path = newest(dir.path()).1;
+    fs::write(&path, "\n").unwrap();
+    assert!(is_missing(dir.path()));
+    fs::remove_file(path).unwrap();
+    assert!(!files(dir.path()).unwrap().is_empty() && is_missing(dir.path()));
+}
+
+#[gabion_simulated_kernel::test]
 async fn damage_to_any_acknowledged_write_is_detected() {
     let dir = TempDir::new().unwrap();
     let (mut log, _writer) = open_recycling(dir.path());
