@@ -70,10 +70,14 @@ fn a_key_works_only_in_the_bucket_that_it_was_made_for() {
 fn a_key_that_awaits_a_bucket_does_not_get_a_former_one() {
     let (cluster, s3) = start_alone(&[]);
     put(&s3, "/data/k", "secret");
-    gabion(&cluster, &["snapshot create /s3@old"]);
+    gabion(
+        &cluster,
+        &["snapshot create /s3@old", "snapshot restore /s3/data@old --to /look"],
+    );
     for (name, leave, come_back) in [
         ("trash", "rm -r /s3/data", "trash restore /s3/data"),
         ("rename", "mv /s3/data /away", "mv /away /s3/data"),
+        ("elsewhere", "rm -r /s3/data", "mv /look /s3/data"),
         ("snapshot", "rm -r /s3/data", "snapshot restore /s3/data@old"),
     ] {
         gabion(&cluster, &[leave]);

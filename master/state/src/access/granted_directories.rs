@@ -199,7 +199,7 @@ pub(crate) fn withhold_restored(tx: &mut Tx<'_>, top: &FsPath) -> Result<(), Row
     }
     if let Some(directory) = present(tx.rows(), top)? {
         let place = tx.require(&InodeKey(directory))?.parent;
-        s3_buckets::withhold_returned(tx, &DentryKey::new(place.ino, &place.name))?;
+        s3_buckets::withhold_existing(tx, &DentryKey::new(place.ino, &place.name))?;
     }
     let prefix = GrantedPathKey::of(top).encode();
     for (row, mut granted) in key::scan_prefix::<GrantedPathKey>(tx.rows(), &prefix, usize::MAX)? {
@@ -228,7 +228,7 @@ pub(crate) fn follow_changes(tx: &mut Tx<'_>) -> Result<Vec<(DentryKey, Ino)>, R
         return Ok(Vec::new());
     }
     let directory = |dentry: Option<Dentry>| dentry.filter(|dentry| dentry.directory).map(|dentry| dentry.ino);
-    let (mut paths, mut departed, mut returned) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut paths, mut departed, mut moved_in) = (Vec::new(), Vec::new(), Vec::new());
     for row in changes_of_kind(tx.changes(), Kind::Dentry as u8).filter_map(|(row, _)| DentryKey::decode(row)) {
         let former = directory(key::get(tx.base(), &row)?);
         // If the parent has lost its path, a change further up has covered this one.
@@ -237,18 +237,18 @@ pub(crate) fn follow_changes(tx: &mut Tx<'_>) -> Result<Vec<(DentryKey, Ino)>, R
             && let Some(above) = lookup::parsed_path_of(tx.rows(), row.parent)?
         {
             if let Some(ino) = arrived
-                && tx.require(&InodeKey(ino))?.was_named(row.parent, &row.name)
+                && key::get(tx.base(), &InodeKey(ino))?.is_some()
             {
-                returned.push(row.clone());
+                moved_in.push(row.clone());
             }
             paths.extend(above.join(&row.name).ok());
             departed.extend(former.map(|ino| (row, ino)));
         }
     }
     paths.iter().try_for_each(|path| review(tx, path))?;
-    returned
+    moved_in
         .iter()
-        .try_for_each(|place| s3_buckets::withhold_returned(tx, place))?;
+        .try_for_each(|place| s3_buckets::withhold_existing(tx, place))?;
     Ok(departed)
 }
 

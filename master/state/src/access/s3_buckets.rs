@@ -144,8 +144,8 @@ pub(crate) fn unbound_keys(
     Ok(keys)
 }
 
-/// Keeps the keys that await a bucket at `place` from taking a former one, which the command has brought back there.
-pub(super) fn withhold_returned(tx: &mut Tx<'_>, place: &DentryKey) -> Result<(), RowsError> {
+/// Keeps the keys that await a bucket at `place` from taking one that the command has restored or moved there.
+pub(super) fn withhold_existing(tx: &mut Tx<'_>, place: &DentryKey) -> Result<(), RowsError> {
     if tx.get(&S3RootKey(place.parent))?.is_none() {
         return Ok(());
     }
