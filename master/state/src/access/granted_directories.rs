@@ -133,12 +133,15 @@ pub(crate) fn rebind(tx: &mut Tx<'_>, path: &FsPath, holder: &Identity, inodes: 
     bind(tx, path, holder, Some(Binding::Bound { inodes }))
 }
 
-/// Suspends the grants on the directories below `top`, because those are about to stand for the directories of another site.
-pub(crate) fn suspend_below(tx: &mut Tx<'_>, top: &FsPath) -> Result<(), RowsError> {
+/// Suspends the grants on the directories below `top`, or `only_histories`, because another site is about to fill those paths.
+pub(crate) fn suspend_below(tx: &mut Tx<'_>, top: &FsPath, only_histories: bool) -> Result<(), RowsError> {
     let prefix = GrantedPathKey::of(top).encode();
     for (row, mut granted) in key::scan_prefix::<GrantedPathKey>(tx.rows(), &prefix, usize::MAX)? {
         let path = row.path()?;
-        if history_of(&path).unwrap_or(path) != *top {
+        if history_of(&path)
+            .or((!only_histories).then_some(path))
+            .is_some_and(|directory| directory != *top)
+        {
             for binding in granted.0.values_mut() {
                 if let Binding::Bound { inodes } = binding {
                     inodes.clear();

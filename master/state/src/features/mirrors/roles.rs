@@ -139,7 +139,7 @@ pub(crate) fn run(
     }
     if matches!(action, MirrorAction::Create(new) if new.role == Target) {
         let path = names::absolute(tx.rows(), end.root, &FsPath::root())?;
-        granted_directories::suspend_below(tx, &path)?;
+        granted_directories::suspend_below(tx, &path, false)?;
     }
     tx.set(
         &ends::row_key(end),
