@@ -122,7 +122,7 @@ async fn the_loss_of_the_newest_file_is_noticed_although_an_older_one_has_stamps
     assert!(!files(dir.path()).unwrap().is_empty() && is_missing(dir.path()));
 }
 
-#[gabion_simulated_kernel::test]
+#[kernel::test]
 async fn damage_to_any_acknowledged_write_is_detected() {
     let dir = TempDir::new().unwrap();
     let (mut log, _writer) = open_recycling(dir.path());

@@ -415,6 +415,22 @@ fn a_history_that_the_other_site_has_suspended_ends_at_home() {
 }
 
 #[test]
+fn a_failback_without_a_takeover_suspends_only_the_histories_below_the_mirror() {
+    let (mut home, mut away) = pair_at(6);
+    home.run(mkdir("/m/a")).unwrap();
+    for at in ["/m/.snapshot", "/m/a", "/m/a/.snapshot"] {
+        home.machine.change_keys(grant("ann", at, Right::Read));
+    }
+    away.follow(&mut home);
+    away.act(MirrorAction::Promote).unwrap();
+    home.reverse(&away);
+    let suspended = keys::restriction(&home.machine.rows, &identity("ann"))
+        .unwrap()
+        .suspended;
+    assert_eq!(Vec::from_iter(suspended), [path("/m/a/.snapshot")]);
+}
+
+#[test]
 fn only_an_operator_activates_the_guests_and_they_outlast_the_mirror() {
     let (mut home, mut away) = sites();
     home.machine.change_keys(grant("ann", "/m/a", Right::Write));
