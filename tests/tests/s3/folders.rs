@@ -1,5 +1,10 @@
 //! The trash keeps the objects whose keys end in a slash.
 
+use std::thread::sleep;
+use std::time::Duration;
+
+use gabion_protocol::process::wall_ms;
+use gabion_protocol::text::exact_time;
 use gabion_tests::Cluster;
 use gabion_tests::s3::Gateway;
 
@@ -95,4 +100,136 @@ fn a_gateway_that_bypasses_the_trash_keeps_no_folder() {
     delete(&s3, "d/");
     let arguments = ["trash", "restore", "-r", "--force", "/s3/data"];
     assert_ne!(cluster.gabion().args(arguments).run().code(), 0);
+}
+
+const TREE: [&str; 5] = ["", "b/", "b/f", "e/", "g"];
+
+/// Writes `key` with one header that all rounds share, and one of its own.
+fn put_round(s3: &Gateway, key: &str, round: usize) {
+    let request = s3.request("PUT", &format!("/data/{key}")).header(MODE, round);
+    request.header(&format!("x-amz-meta-round{round}"), "yes").ok();
+}
+
+/// Writes the first round of a tree at `top`, and returns its keys.
+fn put_tree(s3: &Gateway, top: &str) -> [String; 5] {
+    let keys = TREE.map(|key| format!("{top}/{key}"));
+    for key in &keys {
+        put_round(s3, key, 1);
+    }
+    keys
+}
+
+/// Returns a time between the previous change and the next one.
+fn moment() -> String {
+    sleep(Duration::from_millis(20));
+    let time = exact_time(wall_ms());
+    sleep(Duration::from_millis(20));
+    time
+}
+
+/// Restores `top`, and checks that it is as `put_tree` has left it.
+fn check_tree(cluster: &Cluster, s3: &Gateway, options: &str, top: &str) {
+    let line = format!("trash restore {options} /s3/data/{top}");
+    cluster.gabion().args(line.split(' ')).run().ok();
+    let keys = TREE.map(|key| format!("{top}/{key}"));
+    assert_eq!(get(s3, &format!("/data?prefix={top}/")).all("Key"), keys, "{line}");
+    for key in keys {
+        let object = get(s3, &format!("/data/{key}"));
+        let found = [MODE, "x-amz-meta-round1", "x-amz-meta-round2"].map(|name| object.header(name));
+        assert_eq!(found, ["1", "yes", ""], "{key} after {line}");
+    }
+}
+
+fn in_both_buckets(check: impl Fn(&Cluster, &Gateway)) {
+    for is_versioned in [false, true] {
+        let (cluster, s3) = start_alone(&[]);
+        if is_versioned {
+            set_versioning(&s3, "Enabled").ok();
+        }
+        check(&cluster, &s3);
+    }
+}
+
+#[test]
+fn a_folder_that_was_deleted_first_comes_back_whole_by_its_own_path() {
+    in_both_buckets(|cluster, s3| {
+        let keys = put_tree(s3, "a");
+        delete_many(s3, &keys.each_ref().map(String::as_str)).ok();
+        check_tree(cluster, s3, "-r", "a");
+    });
+}
+
+#[test]
+fn an_overwritten_folder_keeps_none_of_its_newer_metadata() {
+    in_both_buckets(|cluster, s3| {
+        for key in put_tree(s3, "a") {
+            put_round(s3, &key, 2);
+        }
+        check_tree(cluster, s3, "-r --force", "a");
+    });
+}
+
+#[test]
+fn folders_that_were_overwritten_and_deleted_return_to_a_time() {
+    in_both_buckets(|cluster, s3| {
+        let (keys, before) = (put_tree(s3, "a"), moment());
+        for key in &keys {
+            put_round(s3, key, 2);
+        }
+        delete_many(s3, &keys.each_ref().map(String::as_str)).ok();
+        check_tree(cluster, s3, &format!("-r --force --at {before}"), "a");
+    });
+}
+
+#[test]
+fn a_newer_folder_is_replaced_only_by_force_and_does_not_publish_the_older_one() {
+    let (cluster, s3) = start_alone(&["--allow-anonymous"]);
+    put_with_mode(&s3, "d/", "old");
+    delete(&s3, "d/");
+    s3.request("PUT", "/data/d/")
+        .header(MODE, "new")
+        .header("x-amz-acl", "public-read")
+        .ok();
+    assert_ne!(
+        cluster
+            .gabion()
+            .args(["trash", "restore", "-r", "/s3/data"])
+            .run()
+            .code(),
+        0
+    );
+    assert_eq!(get(&s3, "/data/d/").header(MODE), "new");
+    restore(&cluster, "-r --force");
+    assert_eq!(get(&s3, "/data/d/").header(MODE), "old");
+    assert_eq!(s3.request("GET", "/data/d/").anonymous().send().status, 403);
+}
+
+#[test]
+fn random_writes_and_deletions_of_folders_are_undone() {
+    in_both_buckets(|cluster, s3| {
+        for seed in 0..9 {
+            let (mut random, top) = (fastrand::Rng::with_seed(seed), format!("seed{seed}"));
+            let (mut keys, before) = (put_tree(s3, &top), moment());
+            random.shuffle(&mut keys);
+            let options = match seed % 3 {
+                0 => "-r".to_owned(),
+                1 => format!("-r --at {before}"),
+                _ => format!("-r --force --at {before}"),
+            };
+            for _ in 0..seed % 3 * 6 {
+                let key = &keys[random.usize(..keys.len())];
+                if random.bool() {
+                    put_round(s3, key, 2);
+                } else {
+                    delete(s3, key);
+                }
+            }
+            if seed % 3 < 2 {
+                for key in &keys {
+                    delete(s3, key);
+                }
+            }
+            check_tree(cluster, s3, &options, &top);
+        }
+    });
 }

@@ -13,6 +13,7 @@ use super::Options;
 use super::archives::Archive;
 use super::lost_versions::Lost;
 use super::rewritten::Rewritten;
+use crate::api::objects::DIRECTORY_MARKER;
 use crate::base::error::{Context as _, unpack};
 use crate::procedures::snapshot::holds_same;
 use crate::procedures::tree::lookup::is_absent;
@@ -47,6 +48,11 @@ pub(super) fn is_setting(name: &str) -> bool {
 
 pub(super) fn is_unfinished(directory: &Metadata) -> bool {
     directory.attribute(UNFINISHED).is_some()
+}
+
+/// Returns whether `found` is also the object of an S3 key that ends in a slash.
+pub(super) fn is_folder(found: &Metadata) -> bool {
+    found.entry.is_directory() && found.attribute(DIRECTORY_MARKER).is_some()
 }
 
 /// Where an entry of the earlier state is.

@@ -6,15 +6,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use gabion_protocol::messages::master::{HistoryPart, Query, Response, TrashCause, TrashOrigin};
 use gabion_protocol::previous::removed_directories;
 
-use super::comparison::{Comparison, Old, Origin, Replaces, above, all, is_unfinished, known, rebase};
+use super::comparison::{Comparison, Old, Origin, Replaces, above, all, is_folder, is_unfinished, known, rebase};
 use super::removals::{
-    PAUSE_MS, Removal, by_number, is_content_of, is_directory_record, keep_operation, order, was_removed,
+    PAUSE_MS, Removal, by_number, is_content_of, is_directory_copy, is_directory_record, is_removed_tree,
+    keep_operation, order, prefer_trees, was_removed,
 };
 use super::unfinished::{Undoing, rival_paths};
 use super::{Removals, rewritten};
 use crate::base::error::{Context as _, unpack};
 use crate::versions::split_version_position;
-use crate::{Error, ErrorCode, FsPath, KeptIn, TrashEntry, TrashRef};
+use crate::{Error, ErrorCode, FsPath, Ino, KeptIn, TrashEntry, TrashRef};
 
 impl Comparison<'_> {
     pub(super) async fn with_trash_entry(&mut self, what: &TrashRef) -> Result<(), Error> {
@@ -43,10 +44,9 @@ impl Comparison<'_> {
         self.aim(entry.path.clone()).await?;
         let present = known(self.stat(&self.target).await)?.flatten();
         // A directory in a versioned tree goes to the trash without its files, because versions keep those.
-        if entry.entry.is_directory()
+        if is_removed_tree(&entry)
             && entry.entry.children == 0
             && entry.origin.is_some()
-            && was_removed(&entry)
             && matches!(reference, TrashRef::Ino(_))
             && (present.is_none() || self.options.force)
             && known(self.versioned_directory(&entry.path).await)?.flatten().is_some()
@@ -54,10 +54,12 @@ impl Comparison<'_> {
             Box::pin(self.with_removals(&entry.path, Removals::With(entry.id.ino))).await?;
             return self.check_parents(what);
         }
-        let is_begun = present.as_ref().is_some_and(is_unfinished);
+        let merges = present.as_ref().is_some_and(|present| {
+            is_unfinished(present) || present.entry.is_directory() && is_directory_copy(&entry) && self.is_in_place()
+        });
         self.replaces = match (self.options.force, was_removed(&entry) || !self.is_in_place()) {
             (true, _) => Replaces::Everything,
-            (false, true) if is_begun && entry.entry.is_directory() => Replaces::NothingButContinues,
+            (false, true) if merges && entry.entry.is_directory() => Replaces::NothingButContinues,
             (false, true) => Replaces::Nothing,
             (false, false) => Replaces::Files,
         };
@@ -119,7 +121,7 @@ impl Comparison<'_> {
         }
         // A key's own former directory stays in the trash after it has been emptied, and must not hide the earlier removals.
         removals.retain(|(entry, _)| {
-            let is_spent = entry.entry.is_directory() && entry.entry.children == 0 && was_removed(entry);
+            let is_spent = is_removed_tree(entry) && entry.entry.children == 0;
             !is_spent || is_gone || named.is_some() || entry.path != *path || self.rights.allows_name(path)
         });
         removals.extend(Box::pin(self.lost_versions(which)).await?);
@@ -130,23 +132,30 @@ impl Comparison<'_> {
             Replaces::NothingButContinues
         };
         // A file that was replaced since the time comes back only if its path has been freed since.
-        let freed = Vec::from_iter(
-            removals
-                .iter()
-                .filter(|(entry, _)| was_removed(entry))
-                .map(|(entry, _)| entry.path.clone()),
-        );
-        let freed = BTreeSet::from_iter(freed.into_iter().filter(|_| at_ms.is_some()));
-        let is_freed = |path: &FsPath| freed.contains(path) || above(path).any(|above| freed.contains(&above));
+        let mut freed = BTreeMap::<FsPath, bool>::new();
+        for (entry, _) in removals
+            .iter()
+            .filter(|(entry, _)| at_ms.is_some() && was_removed(entry))
+        {
+            *freed.entry(entry.path.clone()).or_default() |= !is_directory_copy(entry);
+        }
+        let is_freed =
+            |path: &FsPath| freed.contains_key(path) || above(path).any(|above| freed.get(&above) == Some(&true));
+        // An overwritten folder object is chosen like a replaced file.
+        let overwritten = Box::pin(self.overwritten_folders(&removals)).await?;
+        let is_record = |entry: &TrashEntry| is_directory_record(entry) && !overwritten.contains(&entry.id.ino);
         let is_wanted = |entry: &TrashEntry| self.options.force || named == Some(entry.id.ino);
-        removals.retain(|(entry, _)| match is_directory_record(entry) {
+        removals.retain(|(entry, _)| match is_record(entry) {
             true => is_wanted(entry) && self.is_in_place(),
             false => is_wanted(entry) || was_removed(entry) || is_freed(&entry.path),
         });
         removals.sort_by_key(|removal| Reverse(order(removal)));
+        // The removal of a folder object does not say when its directory went.
+        let own = removals.iter().find(|(entry, _)| entry.path == *path);
+        let went_last = is_gone && own.is_some_and(|(entry, _)| !is_directory_copy(entry) || is_record(entry));
         match (&continued, which) {
             (Some(undoing), _) => removals.retain(|(entry, _)| undoing.includes(which, entry)),
-            (None, Removals::Last) => keep_operation(&mut removals, |entry| is_gone && entry.path == *path),
+            (None, Removals::Last) => keep_operation(&mut removals, |entry| went_last && entry.path == *path),
             (None, Removals::With(_)) => keep_operation(&mut removals, |entry| named == Some(entry.id.ino)),
             (None, Removals::All | Removals::Since(_)) => {}
         }
@@ -154,8 +163,9 @@ impl Comparison<'_> {
         let spends_number = is_gone && removals.len() > 1 && removals.iter().any(is_top);
         let begun =
             Undoing::new(which, &removals, self.client.clocks().leader_ms).filter(|_| self.keeps_choice(spends_number));
-        let records = Vec::from_iter(removals.extract_if(.., |(entry, _)| is_directory_record(entry)));
+        let records = Vec::from_iter(removals.extract_if(.., |(entry, _)| is_record(entry)));
         self.follow_renames(&mut removals).await?;
+        prefer_trees(&mut removals);
         if let Some(undoing) = &continued {
             self.warn(&format!("this continues an unfinished restore of {path}"));
             let entries = Vec::from_iter(removals.iter().map(|(entry, _)| entry));
@@ -217,6 +227,27 @@ impl Comparison<'_> {
         self.open_trees().await
     }
 
+    /// Returns the numbers of those `removals` that keep a folder object which another one has replaced.
+    async fn overwritten_folders(&self, removals: &[Removal]) -> Result<BTreeSet<Ino>, Error> {
+        let mut reads = Vec::new();
+        for (entry, _) in removals {
+            if entry.entry.is_directory()
+                && entry
+                    .origin
+                    .as_ref()
+                    .is_some_and(|origin| origin.cause == TrashCause::Changed)
+            {
+                reads.push(self.folder_number(entry.id.ino));
+            }
+        }
+        Ok(all(reads).await?.into_iter().flatten().collect())
+    }
+
+    /// Returns `ino` if that is a folder object.
+    async fn folder_number(&self, ino: Ino) -> Result<Option<Ino>, Error> {
+        Ok(known(self.inode(ino).await)?.filter(is_folder).map(|_| ino))
+    }
+
     /// Returns where `entry` is kept, and since when.
     fn kept(&self, entry: &TrashEntry) -> (KeptIn, i64) {
         match self.lost.contains_key(&entry.id.ino) {
@@ -244,7 +275,11 @@ impl Comparison<'_> {
         let (mut chosen, mut preferred) = (BTreeMap::<FsPath, Removal>::new(), BTreeSet::<FsPath>::new());
         for removal in removals {
             let mut rivals = rival_paths(&removal.0.path, which);
-            rivals.retain(|path| chosen.contains_key(path));
+            rivals.retain(|path| {
+                chosen
+                    .get(path)
+                    .is_some_and(|(rival, _)| *path == removal.0.path || !is_directory_copy(rival))
+            });
             if rivals.is_empty() {
                 chosen.insert(removal.0.path.clone(), removal);
             }

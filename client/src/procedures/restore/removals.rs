@@ -1,6 +1,7 @@
 //! Orders removals, and groups them into operations. This does no I/O.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use gabion_protocol::messages::master::{TrashCause, TrashOrigin};
 
@@ -47,19 +48,57 @@ pub(super) fn is_directory_record(entry: &TrashEntry) -> bool {
     entry.entry.is_directory() && entry.origin.as_ref().is_some_and(TrashOrigin::is_record)
 }
 
+/// Returns whether `entry` is an empty copy of a directory that has lived on. It stands for the directory's attributes, such as the
+/// object of an S3 key that ends in a slash, and says nothing about the entries below its path.
+pub(super) fn is_directory_copy(entry: &TrashEntry) -> bool {
+    entry.entry.is_directory() && entry.origin.as_ref().is_some_and(|origin| origin.original.is_some())
+}
+
+/// Returns whether `entry` is a directory that was removed together with all that it still had.
+pub(super) fn is_removed_tree(entry: &TrashEntry) -> bool {
+    entry.entry.is_directory() && was_removed(entry) && !is_directory_copy(entry)
+}
+
+/// Drops the copies that would take the path of their own original, or of a directory with entries.
+pub(super) fn prefer_trees(removals: &mut Vec<Removal>) {
+    let (mut inodes, mut paths) = (BTreeSet::new(), BTreeSet::new());
+    for (tree, _) in removals.iter().filter(|(entry, _)| is_removed_tree(entry)) {
+        inodes.insert(tree.id.ino);
+        paths.extend((tree.entry.children > 0).then(|| tree.path.clone()));
+    }
+    removals.retain(|(entry, _)| {
+        let original = entry.origin.as_ref().and_then(|origin| origin.original);
+        let has_tree = paths.contains(&entry.path) || original.is_some_and(|original| inodes.contains(&original.ino));
+        !is_directory_copy(entry) || !has_tree
+    });
+}
+
 /// Keeps the `removals` of one operation, which are sorted from the newest on. It ends with the one that `is_last`, or else with the
-/// newest. The entries of earlier releases name no operation, and count as one.
+/// newest. A folder object ends none, because S3 clients delete it before or after the keys below it.
+/// The entries of earlier releases name no operation, and count as one.
 pub(super) fn keep_operation(removals: &mut Vec<Removal>, is_last: impl Fn(&TrashEntry) -> bool) {
     let last = removals
         .iter()
         .position(|(entry, _)| entry.origin.is_some() && is_last(entry));
-    removals.drain(..last.unwrap_or(0));
     let operation = |entry: &TrashEntry| {
         entry
             .origin
             .as_ref()
             .map(|origin| (origin.operation, origin.user.clone(), origin.uid))
     };
+    let mut end = last.unwrap_or(0);
+    if let Some((folder, _)) = removals
+        .get(end)
+        .filter(|(entry, _)| is_directory_copy(entry) && was_removed(entry))
+    {
+        for (index, (entry, _)) in removals[..end].iter().enumerate().rev() {
+            let pause_ms = entry.removed_ms.saturating_sub(removals[end].0.removed_ms);
+            if operation(entry) == operation(folder) && pause_ms <= PAUSE_MS {
+                end = index;
+            }
+        }
+    }
+    removals.drain(..end);
     let Some((wanted, mut since_ms)) = removals.first().map(|(last, _)| (operation(last), last.removed_ms)) else {
         return;
     };

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gabion_protocol::access::s3::{BUCKET_ID, CREATED};
+use gabion_protocol::access::s3::{BUCKET_ID, CREATED, OBJECT_ACL};
 use gabion_protocol::permissions::{Guard, Permissions};
 
 use super::Restore;
 use super::comparison::{
-    Comparison, Old, Origin, Pair, Replaces, above, is_old, is_setting, is_unfinished, links, rebase,
+    Comparison, Old, Origin, Pair, Replaces, above, is_folder, is_old, is_setting, is_unfinished, links, rebase,
 };
 use super::narrowing::{Narrowing, set_permissions};
 use super::step::{Act, Link, Step};
@@ -154,7 +154,13 @@ impl<'a> Planner<'a> {
             match leader {
                 Some(leader) if ino_of(leader) == Some(present.entry.ino) => return Ok(()),
                 None if pair.is_same && is_merged => {
-                    self.keep(path, pair, (old, present), is_exposed);
+                    // A newer folder object is in the way like a newer file, but its directory still takes entries.
+                    let is_taken = of.replaces == Replaces::NothingButContinues
+                        && is_folder(present)
+                        && brings_other_folder(old, present);
+                    let stays = is_taken && !self.may_replace(path, old, present)?;
+                    let parent = stays.then(|| old.clone().into_parent());
+                    self.keep(path, pair, (parent.as_ref().unwrap_or(old), present), is_exposed);
                     return Ok(());
                 }
                 _ if !self.may_replace(path, old, present)? => return Ok(()),
@@ -326,6 +332,12 @@ impl<'a> Planner<'a> {
             let restored = self.narrowing.wanted(of.options, path, (pair, old), false);
             if matches!(old.origin, Origin::Stored(_) | Origin::Trash(_, Some(_))) {
                 let extended = &mut wanted.attributes.extended;
+                // A folder object is replaced as a whole. The trash does not say whether the earlier one was public.
+                if brings_other_folder(old, present) {
+                    extended.retain(|(name, _)| !describes_object(name) && !name.starts_with(OBJECT_ACL));
+                } else if is_folder(&old.found) && matches!(old.origin, Origin::Stored(_)) {
+                    extended.retain(|(name, _)| !describes_object(name));
+                }
                 // The newer attributes of a directory or a linked file stay, unless newer entries go too.
                 extended
                     .retain(|(name, _)| is_setting(name) || !of.options.delete && restored.attribute(name).is_none());
@@ -484,6 +496,22 @@ impl<'a> Planner<'a> {
         }
         (self.restore, self.narrowing)
     }
+}
+
+/// Returns whether the attribute `name` belongs to an S3 object, and grants no access.
+fn describes_object(name: &str) -> bool {
+    name.starts_with("s3.") && !is_setting(name)
+}
+
+/// Returns whether `old` is a copy in the trash that gives the directory `present` another folder object, or takes its own away.
+fn brings_other_folder(old: &Old, present: &Metadata) -> bool {
+    let differs = |one: &Metadata, other: &Metadata| {
+        let mut attributes = one.attributes.extended.iter();
+        attributes.any(|(name, value)| describes_object(name) && other.attribute(name) != Some(value.as_slice()))
+    };
+    matches!(old.origin, Origin::Trash(_, Some(_)))
+        && (is_folder(&old.found) || is_folder(present))
+        && (differs(&old.found, present) || differs(present, &old.found))
 }
 
 /// Returns the permissions that each file gets from one of the `steps`.

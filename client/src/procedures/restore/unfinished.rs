@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::comparison::{Comparison, above, all, known};
-use super::removals::{Removal, revision};
+use super::removals::{Removal, is_directory_copy, revision};
 use super::{Removals, Restore};
 use crate::{AttributeChange, AttributeFilter, ChangeOptions, Error, FsPath, Ino, TrashEntry};
 
@@ -17,7 +17,8 @@ use crate::{AttributeChange, AttributeFilter, ChangeOptions, Error, FsPath, Ino,
 const UNDOING: &str = "\0hidden:restore.undoing";
 
 /// The attribute of an entry that was preferred to others, which stay in the trash **[format]**. Its value is a JSON list of the start
-/// of the restore, and the revision and the number of the entry's removal.
+/// of the restore, and the revision and the number of the entry's removal. A copy of a directory has the highest revision, because
+/// it displaces nothing below its path.
 const PREFERRED: &str = "\0hidden:restore.preferred";
 
 /// The removals that a restore has chosen **[format]**.
@@ -85,7 +86,12 @@ impl Undoing {
         };
         let mut marks = BTreeMap::from([(root.clone(), vec![set(UNDOING, serde_json::json!(self))])]);
         for entry in preferred {
-            let value = serde_json::json!([self.started_ms, revision(entry), entry.id.removed]);
+            let removed = if is_directory_copy(entry) {
+                u64::MAX
+            } else {
+                revision(entry)
+            };
+            let value = serde_json::json!([self.started_ms, removed, entry.id.removed]);
             marks.entry(entry.path.clone()).or_default().push(set(PREFERRED, value));
         }
         marks
