@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_protocol::ids::{HolderId, Incarnation, Ino};
 use gabion_protocol::limits::DEPTH_MAX;
-use gabion_protocol::messages::master::{MetadataRead, Query, SnapshotQuery, WriteBack};
+use gabion_protocol::messages::master::{MetadataRead, Query, SnapshotQuery, TrashRef, WriteBack};
 
 use super::footprint::Footprint;
 use super::{backlogs, delegations};
@@ -114,6 +114,7 @@ pub fn reads_files(query: &Query) -> bool {
         | Is::Keys { .. } | Is::Versions { .. } | Is::Quota { .. } | Is::GrowthLeft { .. } | Is::CheckRight { .. }
         | Is::LocateEach { .. } | Is::Metadata(_) | Is::FormerDirectory { .. } | Is::RemovedDirectories { .. } => true,
         Is::History { .. } | Is::LinkQuotas { .. } | Is::TrashBelow { .. } => true,
+        Is::Trashed { what } => !matches!(what, TrashRef::Ino(_)),
         // The console reads the file itself afterwards.
         Is::PublicLinks(_) => false,
         Is::Mirror(_) | Is::AboutSnapshots(SnapshotQuery::Displaced) => false,
@@ -121,7 +122,7 @@ pub fn reads_files(query: &Query) -> bool {
         Is::AboutSnapshots(SnapshotQuery::Details { path, .. } | SnapshotQuery::Schedules { path, .. }) => path.is_some(),
         Is::AboutSnapshots(SnapshotQuery::Diff { older, newer, .. }) => !(older.is_in_snapshot() && newer.is_in_snapshot()),
         Is::S3Keys { .. } | Is::S3KeyNames { .. } => false,
-        Is::Trash { .. } | Is::Trashed { .. } | Is::Rights | Is::Status | Is::Reclaimable | Is::ErasureSavings | Is::Chunk { .. }
+        Is::Trash { .. } | Is::Rights | Is::Status | Is::Reclaimable | Is::ErasureSavings | Is::Chunk { .. }
         | Is::Troubled { .. } | Is::Repairs | Is::Servers | Is::ServerPlan { .. } | Is::BalancePlan | Is::Merges
         | Is::StateHash { .. } | Is::Stripe { .. } | Is::ServerEstimate { .. } => false,
     }
@@ -154,8 +155,12 @@ pub fn of_query(
                 return Ok(Some(directory));
             }
         }
-        // A holder may have queued removals at or below the path, even in a directory above it.
-        Query::TrashBelow { path, .. } => {
+        // A holder may have queued removals at or below the path, even in a directory above it. This also applies if the key is
+        // refused, because the client then searches the whole trash.
+        Query::TrashBelow { path, .. }
+        | Query::Trashed {
+            what: TrashRef::Path(path) | TrashRef::Within { path, .. } | TrashRef::Through { path, .. },
+        } => {
             let (mut directory, mut is_found) = (Ino::ROOT, true);
             for name in path.names() {
                 match key::get(rows, &key::DentryKey::new(directory, name))? {

@@ -649,3 +649,31 @@ fn a_step_that_is_repeated_in_another_session_does_no_harm() {
     }
     machine.check();
 }
+
+#[test]
+fn a_search_of_the_trash_by_path_waits_for_the_queue() {
+    use gabion_protocol::messages::master::TrashRef;
+    use gabion_state::write_back::footprint;
+
+    let mut machine = machine();
+    let (mut peer, _) = Peer::joining(&mut machine, "ann", None);
+    peer.delegate(&mut machine, 1, TOP).unwrap();
+    let top = Some(ino(&machine, TOP));
+    for (at, expected) in [("/up/top/f", top), ("/up/top/n/n", top), ("/up", top), ("/out/f", None)] {
+        let within = TrashRef::Within {
+            path: path(at),
+            at_ms: None,
+        };
+        for what in [TrashRef::Path(path(at)), within] {
+            let query = Query::Trashed { what };
+            assert!(conflicts::reads_files(&query));
+            let found = conflicts::of_query(
+                &machine.rows,
+                &query,
+                footprint::Footprint::default(),
+                Some(OTHER_PROCESS),
+            );
+            assert_eq!(found.unwrap(), expected, "{at}");
+        }
+    }
+}
