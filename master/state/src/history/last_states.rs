@@ -3,8 +3,8 @@
 use super::scope::SnapshotScope;
 use super::trail::state_of;
 use crate::store::key::{
-    self, Body, Dentry, DentryKey, HistoryKey, InodeKey, Key, Kind, LastHolder, LastHolderKey, LastStateKey, OldValue,
-    Revision, Value as _,
+    self, Body, Dentry, DentryKey, Departure, HistoryKey, InodeKey, Key, Kind, LastHolder, LastHolderKey, LastStateKey,
+    OldValue, Revision, Value as _,
 };
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::Tx;
@@ -56,7 +56,7 @@ pub(super) fn remember_deleted(tx: &mut Tx<'_>) -> Result<(), RowsError> {
     Ok(())
 }
 
-/// Returns the key of the last directory that has left `entry`. It differs from that of the last file, so neither displaces the other.
+/// Returns the key of the directories that have left `entry`. It differs from that of the files, so neither displaces the other.
 pub(crate) fn directory_key(entry: &DentryKey) -> LastHolderKey {
     let (parent, name) = (entry.parent, format!("{}/", entry.name));
     LastHolderKey { parent, name }
@@ -68,12 +68,12 @@ pub(super) fn remember_holders(tx: &mut Tx<'_>) -> Result<(), RowsError> {
         let Some(Dentry { ino, directory, .. }) = key::get(tx.base(), &entry)? else {
             continue;
         };
-        // The previous record can outlast the snapshot that has needed it. It must not pass for a successor of this file.
         let (parent, name) = (entry.parent, entry.name.clone());
         let row = match directory {
             true => directory_key(&entry),
             false => LastHolderKey { parent, name },
         };
+        let mut holders = remembered(tx.rows(), &row)?.unwrap_or_default();
         if let Some((previous, _)) = first_in_history(tx.rows(), &row)? {
             tx.delete(&previous);
         }
@@ -84,12 +84,28 @@ pub(super) fn remember_holders(tx: &mut Tx<'_>) -> Result<(), RowsError> {
         if !SnapshotScope::during_command(tx.base(), tx.rows())?.sees(&earlier.key, Revision(0)..tx.moment())? {
             continue;
         }
-        let removed = match tx.get(&InodeKey(ino))? {
-            Some(inode) if inode.has_name() && !inode.is_old_version() => None,
-            Some(inode) => Some(state_of(tx.rows(), ino, &inode)?),
-            None => Some(state_of(tx.base(), ino, &key::require(tx.base(), &InodeKey(ino))?)?),
+        let (seen, lives_on) = match tx.get(&InodeKey(ino))? {
+            Some(inode) => (
+                state_of(tx.rows(), ino, &inode)?,
+                inode.has_name() && !inode.is_old_version(),
+            ),
+            None => (
+                state_of(tx.base(), ino, &key::require(tx.base(), &InodeKey(ino))?)?,
+                false,
+            ),
         };
-        remember(tx, &row, &LastHolder { ino, removed });
+        let removed = (!lives_on).then(|| seen.clone());
+        let departure = Departure {
+            at: tx.moment(),
+            holder: LastHolder { ino, removed },
+            is_directory: directory,
+            seen,
+        };
+        if !directory {
+            holders = holders.without_backup(&entry.name);
+        }
+        holders.add(tx.rows(), parent, departure)?;
+        remember(tx, &row, &holders);
     }
     Ok(())
 }

@@ -11,12 +11,14 @@
 //! | `tracking` | records which entries have changed |
 //! | `trail` | records the former names and the last places of inodes |
 //! | `last_states` | keeps what has become of the deleted inodes and the freed names that snapshots have |
+//! | `holders` | keeps a short list of the files or directories that have left a name |
 //! | `diff` | compares a directory at two revisions |
 //! | `lookup`, `subdirectories` | reads that commands and queries share |
 //! | `version_index`, `slot` | find the versioned directory above a path, and the versions at that path |
 
 pub(crate) mod absences;
 pub(super) mod diff;
+mod holders;
 pub(crate) mod last_states;
 pub(crate) mod lookup;
 pub(super) mod pins;

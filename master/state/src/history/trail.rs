@@ -13,8 +13,8 @@ use gabion_protocol::permissions::{ACCESS_ACL, Guard};
 use super::slot::Slot;
 use super::{lookup, read};
 use crate::store::key::{
-    self, AttributesKey, DentryKey, FormerPlace, Inode, InodeKey, Key as _, LastHolder, LastPlace, LastState, Parent,
-    RenamedKey, Revision, SuccessorKey, Trail, TrashKey, TrashPathKey, TrashRecord, TrashedNameKey,
+    self, AttributesKey, DentryKey, Departure, FormerPlace, Holders, Inode, InodeKey, Key as _, LastHolder, LastPlace,
+    LastState, Parent, RenamedKey, Revision, SuccessorKey, Trail, TrashKey, TrashPathKey, TrashRecord, TrashedNameKey,
 };
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::Tx;
@@ -422,10 +422,20 @@ fn succeed(
     inode: &Inode,
     holder: &LastHolder,
 ) -> Result<(), RowsError> {
+    let departure = Departure {
+        at: tx.moment(),
+        holder: holder.clone(),
+        is_directory: inode.is_directory(),
+        seen: state_of(tx.rows(), holder.ino, inode)?,
+    };
+    let holders = Holders {
+        departures: vec![departure],
+        dropped: None,
+    };
     if inode.is_directory() {
         let (path, until) = (path.clone(), u64::MAX);
         if let Some((_, entry)) = newest_entry(tx.rows(), &FormerName { path, until })? {
-            tx.put(&successor_key(&entry, DIRECTORY_SORT), holder);
+            attach_successor(tx, (&entry, DIRECTORY_SORT), &holders)?;
         }
         return Ok(());
     }
@@ -449,7 +459,7 @@ fn succeed(
                     .origin
                     .as_ref()
                     .is_some_and(|origin| origin.directory != directory);
-                attach_successor(tx, (&entry, is_namesake.into()), holder)?;
+                attach_successor(tx, (&entry, is_namesake.into()), &holders)?;
             }
         }
     }
@@ -485,15 +495,24 @@ fn successor_key(entry: &TrashRecord, namesake: u8) -> SuccessorKey {
     }
 }
 
-/// Gives an `entry` of the trash the successor `holder`, unless it has one of that sort.
+/// Gives an `entry` of the trash the successors `holders`. It keeps only the first file of each sort.
 fn attach_successor(
     tx: &mut Tx<'_>,
     (entry, namesake): (&TrashRecord, u8),
-    holder: &LastHolder,
+    holders: &Holders,
 ) -> Result<(), RowsError> {
     let row = successor_key(entry, namesake);
-    if tx.get(&row)?.is_none() {
-        tx.put(&row, holder);
+    match tx.get(&row)? {
+        None => tx.put(&row, holders),
+        Some(mut known) if namesake == DIRECTORY_SORT => {
+            let home = entry.origin.as_ref().map_or(Ino::ROOT, |origin| origin.directory);
+            for departure in &holders.departures {
+                known.add(tx.rows(), home, departure.clone())?;
+            }
+            known.dropped = known.dropped.max(holders.dropped);
+            tx.put(&row, &known);
+        }
+        Some(_) => {}
     }
     Ok(())
 }
@@ -501,7 +520,7 @@ fn attach_successor(
 /// Passes the successors of an `entry` that leaves the trash on to the next older one, if that is from the same directory.
 pub(crate) fn forget(tx: &mut Tx<'_>, entry: &TrashRecord) -> Result<(), RowsError> {
     for row in [0, 1, DIRECTORY_SORT].map(|namesake| successor_key(entry, namesake)) {
-        let Some(holder) = tx.get(&row)? else { continue };
+        let Some(holders) = tx.get(&row)? else { continue };
         tx.delete(&row);
         let (path, removed) = (row.path, Reverse(row.removed));
         let (prefix, after) = (TrashPathKey::prefix(path.clone()), TrashPathKey { path, removed });
@@ -509,7 +528,7 @@ pub(crate) fn forget(tx: &mut Tx<'_>, entry: &TrashRecord) -> Result<(), RowsErr
             let older = tx.require(&TrashKey(older.ino))?;
             let directory = |entry: &TrashRecord| entry.origin.as_ref().map(|origin| origin.directory);
             if directory(&older) == directory(entry) {
-                attach_successor(tx, (&older, row.namesake), &holder)?;
+                attach_successor(tx, (&older, row.namesake), &holders)?;
             }
         }
     }
@@ -525,31 +544,40 @@ pub(crate) fn departed_successors(rows: &dyn Rows, entry: &TrashRecord) -> Resul
         let from = row.encode();
         row.removed = Revision::MAX;
         let first = key::scan::<SuccessorKey>(rows, &from, &row.encode(), 1)?.pop();
-        found.extend(first.map(|(_, holder)| holder));
+        found.extend(first.and_then(|(_, holders)| holders.into_last()));
     }
     Ok(found)
 }
 
 /// Returns the last directories that have left `path` since the removal of `entry`, both into the trash and in another way.
+/// Returns `None` if a closed one is forgotten.
 pub(crate) fn departed_directories(
     rows: &dyn Rows,
     entry: &TrashRecord,
     path: &FsPath,
-) -> Result<Vec<LastHolder>, RowsError> {
+    is_free: bool,
+) -> Result<Option<Vec<LastHolder>>, RowsError> {
     let mut row = successor_key(entry, DIRECTORY_SORT);
     row.path = path.clone();
     let from = row.encode();
     row.removed = Revision::MAX;
-    let last = key::scan::<SuccessorKey>(rows, &from, &row.encode(), PASSED_MAX)?.pop();
-    let mut found = Vec::from_iter(last.map(|(_, holder)| holder));
-    let (path, until) = (path.clone(), u64::MAX);
-    if let Some((ino, newest)) = newest_entry(rows, &FormerName { path, until })?
-        && newest.revision() > entry.revision()
-        && key::require(rows, &InodeKey(ino))?.is_directory()
-    {
-        found.push(LastHolder { ino, removed: None });
+    let mut found = Vec::new();
+    for (_, holders) in key::scan::<SuccessorKey>(rows, &from, &row.encode(), PASSED_MAX)? {
+        let Some(later) = holders.since(Revision(entry.revision()), is_free) else {
+            return Ok(None);
+        };
+        found.extend(later);
     }
-    Ok(found)
+    for (_, later) in key::scan_prefix::<TrashPathKey>(rows, &TrashPathKey::prefix(path.clone()), PASSED_MAX)? {
+        let (ino, removed) = (later.ino, None);
+        if key::require(rows, &TrashKey(ino))?.revision() <= entry.revision() {
+            break;
+        }
+        if key::require(rows, &InodeKey(ino))?.is_directory() {
+            found.push(LastHolder { ino, removed });
+        }
+    }
+    Ok(Some(found))
 }
 
 /// Returns the permissions and the place of `inode`, which still has its row.

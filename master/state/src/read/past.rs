@@ -17,7 +17,7 @@ use crate::history::{self, last_states, lookup};
 use crate::namespace::snapshot_search::Trace;
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::store::key::{
-    self, AttributesKey, Dentry, DentryKey, FormerPlace, Inode, InodeKey, Key as _, LastHolder, LastHolderKey,
+    self, AttributesKey, Dentry, DentryKey, FormerPlace, Holders, Inode, InodeKey, Key as _, LastHolder, LastHolderKey,
     LastState, LastStateKey, Parent, Revision, TrashKey, TrashRecord,
 };
 use crate::store::reply::Refusal;
@@ -108,11 +108,16 @@ impl Sides {
             let former = way.get(depth + 1).map_or(place.ino, |next| next.parent);
             let names = Vec::from_iter(way[depth..].iter().map(|entry| entry.name.as_str()));
             if key::get(rows, entry)?.is_none_or(|present| present.ino != former)
-                && let Some(holder) = last_states::remembered(rows, &last_states::directory_key(entry))?
-                && holder.ino != former
-                && lookup::descend(rows, entry.parent, names.iter().copied(), None)?.is_none()
+                && let Some(holders) = last_states::remembered(rows, &last_states::directory_key(entry))?
             {
-                sides.add_departed(rows, place, holder, &names[1..])?;
+                let is_free = lookup::descend(rows, entry.parent, names.iter().copied(), None)?.is_none();
+                let Some(holders) = holders.since(place.at.unwrap_or(Revision(0)), is_free) else {
+                    sides.admit_only_owner();
+                    continue;
+                };
+                for holder in holders.into_iter().filter(|holder| holder.ino != former) {
+                    sides.add_departed(rows, place, holder, &names[1..])?;
+                }
             }
         }
         // Only Samba can apply an ACL of Windows, and it sees the old one.
@@ -162,7 +167,7 @@ impl Sides {
         Ok(Some(sides))
     }
 
-    /// Adds the directories that have come and gone on the path of `place` since its `removal`, unless that path is taken again.
+    /// Adds the directories that have come and gone on the path of `place` since its `removal`.
     fn add_departed_since(
         &mut self,
         rows: &dyn Rows,
@@ -173,16 +178,18 @@ impl Sides {
         let mut names = Vec::from_iter(removal.path.names());
         let removed = names.len();
         names.extend(below.split('/').skip(1));
-        if lookup::descend(rows, Ino::ROOT, names.iter().copied(), None)?.is_some() {
-            return Ok(());
-        }
+        let is_free = lookup::descend(rows, Ino::ROOT, names.iter().copied(), None)?.is_none();
         let (mut own, mut next) = (BTreeSet::from([place.ino]), place.inode.place().map(|(above, _)| above));
         while let Some(ino) = next.filter(|ino| *ino != Ino::ROOT && own.insert(*ino)) {
             next = key::get(rows, &InodeKey(ino))?.and_then(|inode| inode.place().map(|(above, _)| above));
         }
         let paths = std::iter::successors(Some(removal.path.clone()), |path| Some(path.parent_and_name()?.0));
         for (depth, path) in (1..=removed).rev().zip(paths) {
-            for holder in trail::departed_directories(rows, removal, &path)? {
+            let Some(holders) = trail::departed_directories(rows, removal, &path, is_free)? else {
+                self.admit_only_owner();
+                break;
+            };
+            for holder in holders {
                 if !own.contains(&holder.ino) {
                     self.add_departed(rows, place, holder, &names[depth..])?;
                 }
@@ -565,10 +572,10 @@ fn successors(
     searched: &mut BTreeSet<(Ino, String)>,
 ) -> Result<Option<Vec<LastHolder>>, RowsError> {
     let (inode, mut names) = (&place.inode, BTreeSet::from_iter(last_place));
-    if place.at.is_some() {
+    if let Some(at) = place.at {
         names.insert((inode.parent.ino, inode.parent.name.clone()));
         searched.extend(names.iter().cloned());
-        return holders(rows, &names).map(Some);
+        return holders_since(rows, &names, at);
     }
     let (removal, former) = (
         key::get(rows, &TrashKey(place.ino))?,
@@ -658,10 +665,42 @@ fn holders(rows: &dyn Rows, names: &BTreeSet<(Ino, String)>) -> Result<Vec<LastH
             Some(Dentry { ino, directory, .. }) => {
                 found.extend((!directory).then_some(LastHolder { ino, removed: None }))
             }
-            None => found.extend(last_states::remembered(rows, &LastHolderKey { parent, name })?),
+            None => found
+                .extend(last_states::remembered(rows, &LastHolderKey { parent, name })?.and_then(Holders::into_last)),
         }
     }
     Ok(found)
+}
+
+/// Returns the files that have `names`, or that have left them from the revision `at` on. Returns `None` if a closed one is forgotten.
+fn holders_since(
+    rows: &dyn Rows,
+    names: &BTreeSet<(Ino, String)>,
+    at: Revision,
+) -> Result<Option<Vec<LastHolder>>, RowsError> {
+    let mut found = Vec::new();
+    for (parent, name) in names.iter().cloned() {
+        let (present, row) = (
+            key::get(rows, &DentryKey::new(parent, &name))?,
+            LastHolderKey { parent, name },
+        );
+        let (mut departed, is_free) = (
+            last_states::remembered(rows, &row)?.unwrap_or_default(),
+            present.is_none(),
+        );
+        if let Some(Dentry {
+            ino, directory: false, ..
+        }) = present
+        {
+            found.push(LastHolder { ino, removed: None });
+            departed = departed.without_backup(&row.name);
+        }
+        let Some(departed) = departed.since(at, is_free) else {
+            return Ok(None);
+        };
+        found.extend(departed);
+    }
+    Ok(Some(found))
 }
 
 /// Returns the newest old version with the same path as `version`, apart from delete markers.

@@ -82,7 +82,7 @@ pub use settings::{FileDefaults, OperatorSettings, RetentionLimit};
 pub use table::*;
 pub use takeover::{Reductions, Rehearsal, Replaced, Taken, Takeover};
 pub use total::{ChangeCount, Total};
-pub use trail::{Absence, FormerPlace, LastHolder, LastPlace, LastState, Trail};
+pub use trail::{Absence, Departure, FormerPlace, Holders, LastHolder, LastPlace, LastState, Trail};
 pub use trash::{
     KeptOpen, NextDirectoryExpiry, Readers, ReclaimProgress, RemovedDirectory, TrashGuard, TrashLosses, TrashPath,
     TrashRecord, TrashedName, Truncation, Unlinked,

@@ -94,7 +94,7 @@ macro_rules! value {
     (KeptOpen) => {};
     (TrashRecord) => {};
     (TreeCopy) => {};
-    (LastHolder) => {};
+    (Holders) => {};
     (Mirror) => {};
     (Schedule) => {};
     (KeyRestriction) => {};
@@ -678,7 +678,7 @@ table! {
         parent: Ino,
         /// The name, with a final slash for a directory.
         name: String,
-    } => LastHolder,
+    } => Holders,
 
     /// The files that have left a path without entering the trash. Each row belongs to the newest entry that the trash had then, and
     /// also applies to the older ones of its path.
@@ -689,7 +689,7 @@ table! {
         path: FsPath,
         /// The revision of its removal.
         removed: Revision,
-    } => LastHolder,
+    } => Holders,
 
     /// The files that are being truncated to nothing in steps. The row of an abandoned truncation stays until the next one.
     Truncation = 124: TruncationKey(Ino) => Truncation,

@@ -78,7 +78,7 @@ pub struct LastState {
     pub place: Option<(Ino, String)>,
 }
 
-/// The last file or directory that has left a name, at which a snapshot or the trash has an earlier one.
+/// A file or directory that has had a name, at which a snapshot or the trash has an earlier one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastHolder {
     /// Its inode.
@@ -87,4 +87,26 @@ pub struct LastHolder {
     pub removed: Option<LastState>,
 }
 
-impl super::Value for LastHolder {}
+/// A file or directory that has left a name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Departure {
+    /// When it left.
+    pub at: super::Revision,
+    /// The file or directory.
+    pub holder: LastHolder,
+    /// Whether it is a directory.
+    pub is_directory: bool,
+    /// Its state when it left, or when the next holder did.
+    pub seen: LastState,
+}
+
+/// The files or directories that have left a name, from the oldest one on.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Holders {
+    /// The last few, and earlier ones that are closed.
+    pub departures: Vec<Departure>,
+    /// When the last closed one left that did not fit.
+    pub dropped: Option<super::Revision>,
+}
+
+impl super::Value for Holders {}

@@ -39,7 +39,8 @@ fn the_trail_of_an_inode_keeps_its_bytes() {
     assert_eq!(hex(&RenamedKey { directory: Ino(2), name: path("/f"), ino: Ino(3) }.encode()), "7e00000000000000022f66000000000000000003");
     assert_eq!(hex(&TrashedNameKey::of(&path("/d/f~")).encode()), "7d66");
     assert_eq!(hex(&TrashedName { entries: 2, newest: Revision(3) }.encode()), "010203");
-    assert_eq!(hex(&LastHolder { ino: Ino(3), removed: None }.encode()), "010300");
+    let departures = vec![Departure { at: Revision(4), holder: LastHolder { ino: Ino(3), removed: None }, is_directory: true, seen: state }];
+    assert_eq!(hex(&Holders { departures, dropped: Some(Revision(5)) }.encode()), "010104030001c00301750167010109010301660105");
     assert_eq!(hex(&author.encode()), "01030172010161");
 }
 

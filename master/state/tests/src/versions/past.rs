@@ -879,3 +879,88 @@ fn the_path_of_an_earlier_time_is_exact_to_the_millisecond() {
     });
     assert_eq!(paths, ["/v/b/sub", "/v/b/sub", "/v/d/sub", "/v/c/moved", "/v/e/moved"]);
 }
+
+impl World {
+    /// Runs `steps` below `/v` as Ann.
+    fn play(&mut self, steps: &str) {
+        for step in steps.split("; ") {
+            let (verb, names) = step.split_once(' ').unwrap();
+            let paths = Vec::from_iter(names.split(' ').map(|name| format!("/v/{name}")));
+            let at = paths[0].as_str();
+            match verb {
+                "mv" => drop(self.run(rename(at, &paths[1], false)).unwrap()),
+                "mkdir" => drop(self.run(mkdir(at)).unwrap()),
+                "save" => drop(self.put(at, b"x").unwrap()),
+                "trash" => drop(self.act(at, EditAction::Trash { recursive: true }).unwrap()),
+                "remove" => drop(self.run(remove(at, true)).unwrap()),
+                "close" => self.set_access(at, 0o700, "ann"),
+                _ => assert_eq!(verb, "open"),
+            }
+            if matches!(verb, "mkdir" | "save" | "open") {
+                self.set_access(at, 0o755, "ann");
+            }
+        }
+    }
+}
+
+#[test]
+fn later_holders_of_a_name_do_not_reopen_a_snapshot() {
+    for (closing, churn, closed) in [
+        ("remove d; mkdir d; save d/f; close d; mv d e", "mkdir d; remove d", "e"),
+        (
+            "remove d; mkdir d; save d/f; close d/f; mv d e",
+            "mkdir d; save d/f; trash d",
+            "e/f",
+        ),
+        ("save d/f; close d/f; mv d/f g", "save d/f; remove d/f", "g"),
+    ] {
+        let mut world = World::unversioned();
+        world.play("mkdir d; save d/f");
+        world.take_snapshot("/v", "s");
+        world.play(closing);
+        for step in churn.split("; ").cycle().take(60) {
+            world.play(step);
+            assert_eq!(world.readers("/v/.snapshot/s/d/f"), ["ann"], "{closing}: {step}");
+        }
+        world.play(&format!("open {closed}"));
+        assert_eq!(world.readers("/v/.snapshot/s/d/f"), USERS, "{closing}");
+        world.machine.check();
+    }
+}
+
+#[test]
+fn later_directories_do_not_reopen_the_trash() {
+    for (leaving, churn) in [
+        ("mv d e", "mkdir d; remove d"),
+        ("trash d", "mkdir d; save d/f; trash d"),
+    ] {
+        let mut world = World::unversioned();
+        world.play("mkdir d; save d/f");
+        let ino = world.ino("/v/d/f");
+        world.play(&format!("trash d; mkdir d; save d/f; close d; {leaving}"));
+        for step in churn.split("; ").cycle().take(60) {
+            world.play(step);
+            let place = read::inode(&world.machine.rows, ino).unwrap();
+            let filter = AttributeFilter::computed::<&str>(&[Computed::PastAccess], []);
+            let found = read::metadata::of_found(&world.machine.rows, "f", (&place, None), &filter).unwrap();
+            assert!(allows(&found, "ann") && !allows(&found, "bob"), "{leaving}: {step}");
+        }
+        world.machine.check();
+    }
+}
+
+#[test]
+fn a_forgotten_closed_holder_closes_only_the_snapshots_before_it() {
+    let mut world = World::unversioned();
+    world.play("save f");
+    world.take_snapshot("/v", "s");
+    for number in 0..12 {
+        world.play(&format!("save f; close f; mv f {number}"));
+    }
+    world.play("save f");
+    world.take_snapshot("/v", "t");
+    world.play("remove f");
+    (0..12).for_each(|number| world.play(&format!("open {number}")));
+    assert_eq!(world.readers("/v/.snapshot/s/f"), ["ann"]);
+    assert_eq!(world.readers("/v/.snapshot/t/f"), USERS);
+}
