@@ -230,6 +230,7 @@ mod tests {
                 "\0age 010501",
                 "\0directory-use 02",
                 "\0settings 0101060000000107",
+                "\0bare ",
                 "\0hidden:a 09",
             ]
         );

@@ -137,9 +137,11 @@ pub(crate) fn run(
         guests::keep_granted_paths(tx, &mut row, known_paths)?;
         pairing::follow_role(tx, (end, &row.state), (action, old.role), wall_ms)?;
     }
-    if matches!(action, MirrorAction::Create(new) if new.role == Target) {
+    // The other site's versions may be those of a stranger's directory, so no history outlasts a failback.
+    let is_failback = matches!(action, MirrorAction::Reverse { .. });
+    if is_failback || matches!(action, MirrorAction::Create(new) if new.role == Target) {
         let path = names::absolute(tx.rows(), end.root, &FsPath::root())?;
-        granted_directories::suspend_below(tx, &path, false)?;
+        granted_directories::suspend_below(tx, &path, is_failback)?;
     }
     tx.set(
         &ends::row_key(end),

@@ -363,19 +363,12 @@ fn right_below(grants: &[DirectoryGrant], roots: [&FsPath; 2], path: &FsPath) ->
         .max()
 }
 
-/// Returns the grants of `own` without the suspended histories, which do not resume by themselves.
-fn lasting_grants(own: KeyRestriction) -> Vec<DirectoryGrant> {
-    let mut grants = own.grants.unwrap_or_default();
-    grants.retain(|grant| history_of(&grant.path).is_none() || !own.suspended.contains(&grant.path));
-    grants
-}
-
 /// Lists what this site has taken from the guests whose names come `after` one.
 pub(super) fn withdrawals(source: &Source<'_>, after: &str) -> Result<Candidates, RowsError> {
     let mut found = BTreeMap::<String, (bool, Vec<_>)>::new();
     for (place, taken) in table::items_after(source.rows, &source.row, ItemKind::Key, after, usize::MAX)? {
         let own = keys::restriction(source.rows, &holder(&source.takeover, &place.name))?;
-        let (own, roots) = (lasting_grants(own), [&source.takeover.path, &source.path]);
+        let (own, roots) = (own.grants.unwrap_or_default(), [&source.takeover.path, &source.path]);
         let mut lost = reduced(taken.admitted(), &own, roots);
         for (path, left) in &taken.withheld {
             if *left != UNREDUCED && right_at(granted(taken.admitted()), path) <= *left {
@@ -405,7 +398,7 @@ pub(super) fn is_reduced(
     item: Option<&Item>,
 ) -> Result<bool, RowsError> {
     let own = keys::restriction(rows, &holder(takeover, name))?;
-    Ok(own.is_revoked || !reduced(item, &lasting_grants(own), [&takeover.path; 2]).is_empty())
+    Ok(own.is_revoked || !reduced(item, &own.grants.unwrap_or_default(), [&takeover.path; 2]).is_empty())
 }
 
 /// Takes from this cluster's key `name` what the other site has taken from it in the mirror at `root`. Grants only add up, so one above

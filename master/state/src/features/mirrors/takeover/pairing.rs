@@ -9,7 +9,6 @@ use gabion_protocol::messages::master::mirrors::{
 
 use super::install::{self, Destination};
 use super::{buckets, guests, rehearsal, table};
-use crate::access::granted_directories;
 use crate::cluster::events;
 use crate::history::lookup;
 use crate::store::key::{self, Revision, Takeover, TakeoverKey};
@@ -146,12 +145,6 @@ pub(in crate::features::mirrors) fn follow_role(
 ) -> Result<(), ApplyError> {
     let row = table::row_key(end, state);
     let Some(mut takeover) = tx.get(&row)?.filter(|takeover| !takeover.has_ended()) else {
-        // Without guests, the other site cannot say whether a stranger's directory has had a granted path there.
-        if matches!(action, MirrorAction::Reverse { .. })
-            && let Some(top) = lookup::parsed_path_of(tx.rows(), end.root)?
-        {
-            granted_directories::suspend_below(tx, &top, true)?;
-        }
         return Ok(());
     };
     let is_paired = takeover.pairing.as_ref().map(|(id, _)| *id == end.id);

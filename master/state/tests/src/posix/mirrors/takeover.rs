@@ -396,32 +396,12 @@ fn a_grant_that_the_other_site_has_withdrawn_counts_as_lost() {
 }
 
 #[test]
-fn a_history_that_the_other_site_has_suspended_ends_at_home() {
+fn a_failback_suspends_only_the_histories_below_the_mirror() {
     let (mut home, mut away) = sites();
-    for at in ["/m/a", "/m/a/.snapshot"] {
-        home.machine.change_keys(grant("ann", at, Right::Read));
-    }
-    away.follow_with_items(&mut home, 100);
-    away.act(MirrorAction::Promote).unwrap();
-    home.reverse(&away);
-    home.complete(&away);
-    for (from, to) in [("/m/a", "/m/moved"), ("/m/moved", "/m/a")] {
-        away.run(rename(from, to, false)).unwrap();
-    }
-    home.follow_with_items(&mut away, 100);
-    let grants = keys::restriction(&home.machine.rows, &identity("ann")).unwrap().grants;
-    let paths = Vec::from_iter(grants.unwrap().into_iter().map(|grant| grant.path));
-    assert_eq!(paths, [path("/m/a")]);
-}
-
-#[test]
-fn a_failback_without_a_takeover_suspends_only_the_histories_below_the_mirror() {
-    let (mut home, mut away) = pair_at(6);
-    home.run(mkdir("/m/a")).unwrap();
     for at in ["/m/.snapshot", "/m/a", "/m/a/.snapshot"] {
         home.machine.change_keys(grant("ann", at, Right::Read));
     }
-    away.follow(&mut home);
+    away.follow_with_items(&mut home, 100);
     away.act(MirrorAction::Promote).unwrap();
     home.reverse(&away);
     let suspended = keys::restriction(&home.machine.rows, &identity("ann"))
