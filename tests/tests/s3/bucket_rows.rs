@@ -74,10 +74,15 @@ fn a_key_that_awaits_a_bucket_does_not_get_a_former_one() {
         &cluster,
         &["snapshot create /s3@old", "snapshot restore /s3/data@old --to /look"],
     );
+    gabion(
+        &cluster,
+        &["snapshot restore /s3/data@old --to /kept", "snapshot create /kept@old"],
+    );
     for (name, leave, come_back) in [
         ("trash", "rm -r /s3/data", "trash restore /s3/data"),
         ("rename", "mv /s3/data /away", "mv /away /s3/data"),
         ("elsewhere", "rm -r /s3/data", "mv /look /s3/data"),
+        ("copy", "rm -r /s3/data", "snapshot restore /kept@old --to /s3/data"),
         ("snapshot", "rm -r /s3/data", "snapshot restore /s3/data@old"),
     ] {
         gabion(&cluster, &[leave]);

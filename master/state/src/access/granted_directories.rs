@@ -201,8 +201,7 @@ pub(crate) fn withhold_restored(tx: &mut Tx<'_>, top: &FsPath) -> Result<(), Row
         return Ok(());
     }
     if let Some(directory) = present(tx.rows(), top)? {
-        let place = tx.require(&InodeKey(directory))?.parent;
-        s3_buckets::withhold_existing(tx, &DentryKey::new(place.ino, &place.name))?;
+        s3_buckets::withhold_existing(tx, directory)?;
     }
     let prefix = GrantedPathKey::of(top).encode();
     for (row, mut granted) in key::scan_prefix::<GrantedPathKey>(tx.rows(), &prefix, usize::MAX)? {
@@ -242,7 +241,7 @@ pub(crate) fn follow_changes(tx: &mut Tx<'_>) -> Result<Vec<(DentryKey, Ino)>, R
             if let Some(ino) = arrived
                 && key::get(tx.base(), &InodeKey(ino))?.is_some()
             {
-                moved_in.push(row.clone());
+                moved_in.push(ino);
             }
             paths.extend(above.join(&row.name).ok());
             departed.extend(former.map(|ino| (row, ino)));
@@ -250,8 +249,8 @@ pub(crate) fn follow_changes(tx: &mut Tx<'_>) -> Result<Vec<(DentryKey, Ino)>, R
     }
     paths.iter().try_for_each(|path| review(tx, path))?;
     moved_in
-        .iter()
-        .try_for_each(|place| s3_buckets::withhold_existing(tx, place))?;
+        .into_iter()
+        .try_for_each(|ino| s3_buckets::withhold_existing(tx, ino))?;
     Ok(departed)
 }
 

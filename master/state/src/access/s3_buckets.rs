@@ -144,12 +144,13 @@ pub(crate) fn unbound_keys(
     Ok(keys)
 }
 
-/// Keeps the keys that await a bucket at `place` from taking one that the command has restored or moved there.
-pub(super) fn withhold_existing(tx: &mut Tx<'_>, place: &DentryKey) -> Result<(), RowsError> {
-    if tx.get(&S3RootKey(place.parent))?.is_none() {
+/// Keeps the keys that await a bucket from taking `directory`, which the command has restored or moved to their name.
+pub(crate) fn withhold_existing(tx: &mut Tx<'_>, directory: Ino) -> Result<(), RowsError> {
+    let place = tx.require(&InodeKey(directory))?.parent;
+    if tx.get(&S3RootKey(place.ino))?.is_none() {
         return Ok(());
     }
-    let row = row(place.parent, &place.name);
+    let row = row(place.ino, &place.name);
     let mut bucket = tx.get(&row)?.unwrap_or_default();
     let keys = unbound_keys(tx, (row.root, &row.name), &mut bucket)?;
     if !keys.is_empty() {

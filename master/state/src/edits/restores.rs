@@ -11,7 +11,7 @@ use gabion_protocol::messages::master::{
 use gabion_protocol::path::FsPath;
 
 use crate::access::paths::Need;
-use crate::access::{granted_directories, inodes};
+use crate::access::{granted_directories, inodes, s3_buckets};
 use crate::features::policies;
 use crate::features::versions::{drafts, folders, successors};
 use crate::files::{changes, refills};
@@ -213,6 +213,7 @@ pub(super) fn update(tx: &mut Tx<'_>, ino: Ino, changes: &[AttributeChange]) -> 
         }
         if let AttributeChange::Restores(former) = *change {
             granted_directories::inherit(tx, (former, ino), ino)?;
+            s3_buckets::withhold_existing(tx, ino)?;
         }
         if *change == AttributeChange::InPlace
             && let Some(path) = lookup::parsed_path_of(tx.rows(), ino)?
