@@ -95,8 +95,7 @@ impl Names {
         let (client, umask) = self.creator()?;
         Call::start(async move {
             let (source, _) = client.resolve(&source.0).await?;
-            let filter = AttributeFilter::All.and(Computed::Bare);
-            let found = client.at(Ino::ROOT).stat(&source, filter).await?.for_copy();
+            let found = client.at(Ino::ROOT).stat(&source, AttributeFilter::All).await?;
             let asked = NewMode::copy(&Permissions::of(&found), NewEntry::Directory, umask);
             let options = DirOptions::default().mode(asked).parents(true);
             client.create_dir_with(&path.0, options).await.map(drop)

@@ -154,12 +154,13 @@ fn a_symlink_out_of_the_grants_is_not_excluded_by_a_pattern_for_files() {
 }
 
 #[test]
-fn only_the_copy_of_a_directory_above_the_grants_is_made_private() {
+fn the_copy_of_a_directory_above_the_grants_has_its_real_mode() {
     use std::os::unix::fs::MetadataExt as _;
     let cluster = Cluster::plan().masters(1).start();
     let (ann, _) = two_teams(&cluster);
     ann.may(&cluster, "upload --parents - /teams/a/read-only/f");
     operate(&cluster, "chmod 555 /teams/a/read-only");
+    operate(&cluster, "chmod 710 /teams");
     for (number, command) in ["download -r ", "download -r --preserve ", "sync -a gabion:"]
         .iter()
         .enumerate()
@@ -167,6 +168,6 @@ fn only_the_copy_of_a_directory_above_the_grants_is_made_private() {
         let copy = cluster.path().join(format!("copy{number}"));
         ann.may(&cluster, &format!("{command}/teams {}", copy.display()));
         let others = |at: &str| copy.join(at).metadata().unwrap().mode() & 0o077;
-        assert_eq!([others("."), others("a/read-only")], [0, 0o055], "{command}");
+        assert_eq!([others("."), others("a/read-only")], [0o010, 0o055], "{command}");
     }
 }

@@ -162,6 +162,21 @@ fn the_snapshots_of_a_withdrawn_parent_do_not_look_removed() {
 }
 
 #[test]
+fn a_private_directory_above_the_grants_keeps_other_users_out() {
+    if !is_possible(&["setpriv"]) {
+        return;
+    }
+    let cluster = Cluster::plan().masters(1).start();
+    let (ann, _) = two_teams(&cluster);
+    ann.may(&cluster, "upload - /teams/a/f");
+    operate(&cluster, "chmod -R 755 /teams");
+    let read = "setpriv --reuid 54321 --regid 54321 --clear-groups cat teams/a/f";
+    mount(&cluster, &ann, &["--allow-other"]).run(read);
+    operate(&cluster, "chmod 700 /teams");
+    mount(&cluster, &ann, &["--allow-other"]).run(&format!("cat teams/a/f; fails 'Permission denied' {read}"));
+}
+
+#[test]
 fn a_lease_ends_with_the_right_to_read() {
     if !is_possible(&[]) {
         return;

@@ -47,8 +47,7 @@ pub(crate) struct Node {
 
 impl Node {
     /// Describes an entry of the cluster that was read with the [filter](Keep::filter) of `keep`.
-    pub(crate) fn of_remote(found: Metadata, keep: Keep) -> Self {
-        let mut found = found.for_copy();
+    pub(crate) fn of_remote(mut found: Metadata, keep: Keep) -> Self {
         Self {
             is_bare: found.is_bare,
             version: Some(found.version()),

@@ -133,7 +133,12 @@ impl Found {
 /// Returns the filter for all that the checks and the pages need.
 fn filter() -> AttributeFilter {
     AttributeFilter::computed(
-        &[Computed::Posix, Computed::Versions, Computed::PastAccess],
+        &[
+            Computed::Posix,
+            Computed::Versions,
+            Computed::PastAccess,
+            Computed::Bare,
+        ],
         ACL_ATTRIBUTES.into_iter().chain([WINDOWS_ACL]),
     )
 }
@@ -186,6 +191,10 @@ impl Files {
     }
 
     fn may(&self, entry: &Metadata, wanted: u32) -> bool {
+        // An operator has granted this person what lies below, and they have no other way to it.
+        if entry.is_bare {
+            return wanted & !(READ | SEARCH) == 0;
+        }
         // As in a mount, passing through a directory in a snapshot needs only its old permissions.
         let past = entry.past.as_deref().filter(|_| wanted & READ != 0);
         self.user.as_ref().is_none_or(|user| {

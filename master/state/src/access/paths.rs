@@ -13,7 +13,7 @@ use crate::store::key::{self, TotalKey, TrashRecord};
 use crate::store::reply::Refusal;
 use crate::store::rows::{Rows, RowsError};
 
-/// The permission bits of a bare directory: a mount must let every local user pass through it.
+/// The permission bits that the previous release shows for every bare directory. Stored replies have them too.
 const BARE_MODE: u32 = 0o555;
 
 /// The right that a request needs on a path.
@@ -88,7 +88,8 @@ pub(crate) fn reach(rows: &dyn Rows, path: &str) -> Reach {
 /// what the reader of `rows` can see below it.
 pub(crate) fn bare(rows: &dyn Rows, entry: Entry, is_live: bool) -> Result<Entry, RowsError> {
     let (mut length, mut children, mut ways) = (0, 0, BTreeSet::new());
-    if let Some(rights) = rows.rights().filter(|_| is_live)
+    let is_upgraded = lookup::is_upgraded(rows)?;
+    if let Some(rights) = rows.rights().filter(|_| is_live && is_upgraded)
         && let Some(top) = lookup::parsed_path_of(rows, entry.ino)?
     {
         let paths = rights.grants.iter().map(|grant| &grant.path);
@@ -107,7 +108,7 @@ pub(crate) fn bare(rows: &dyn Rows, entry: Entry, is_live: bool) -> Result<Entry
     Ok(Entry {
         length,
         children: children + ways.len() as u64,
-        mode: BARE_MODE,
+        mode: if is_upgraded { entry.mode } else { BARE_MODE },
         ..entry
     })
 }

@@ -10,7 +10,7 @@ use gabion_protocol::messages::master::{
 };
 use gabion_protocol::messages::{encode, encode_onto};
 use gabion_protocol::path::FsPath;
-use gabion_protocol::permissions::is_shown_by_mounts;
+use gabion_protocol::permissions::{ACL_ATTRIBUTES, WINDOWS_ACL, is_shown_by_mounts};
 
 use super::handles::own_name;
 use super::{Place, ReadError, absolute, children, inode, past, snapshot_list};
@@ -61,7 +61,22 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
         // Like a quota, the versioning of a directory applies to a key that may only use a part of it.
         let settings = inode.versioning().filter(|_| filter.wants(Computed::Versions));
         let shows_settings = settings.is_some() && !predates(rows, Added::OrdinaryVersions)?;
+        // Mounts and copies need the permissions, because a private directory protects what lies below it.
+        let permissions = match lookup::is_upgraded(rows)? {
+            true => history::get(rows, &AttributesKey(ino), at)?.unwrap_or_default(),
+            false => key::Attributes::default(),
+        };
+        let wants_all = *filter == AttributeFilter::All || filter.wants(Computed::Ordinary);
+        let acls = permissions.extended.into_iter().filter(|(name, _)| {
+            (ACL_ATTRIBUTES.contains(&name.as_str()) || name == WINDOWS_ACL)
+                && (wants_all || filter.names().contains(name))
+        });
         return Ok(Metadata {
+            attributes: Attributes {
+                owner: permissions.owner,
+                group: permissions.group,
+                extended: acls.collect(),
+            },
             changed_ms: entry.modified_ms,
             parent,
             posix: has_posix.then_some(stat),

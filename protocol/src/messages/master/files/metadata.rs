@@ -9,7 +9,7 @@ use crate::messages::master::{
     VersionInfo, VersionState, Versioning,
 };
 use crate::path::FsPath;
-use crate::permissions::{ACL_ATTRIBUTES, OWNER_BITS, PastAccess};
+use crate::permissions::{ACL_ATTRIBUTES, PastAccess};
 
 /// An [`Entry`] with its version, its times, its directory and its attributes, all of one moment.
 ///
@@ -55,7 +55,7 @@ pub struct Metadata {
     pub settings: Option<Box<DirectorySettings>>,
     /// What decides the access to a live directory as an S3 bucket. The masters return it once the upgrade is finished.
     pub s3_bucket: Option<Box<S3BucketState>>,
-    /// Whether this is a directory above the key's grants. Its mode is made up, and it shows only the names that lead to grants.
+    /// Whether this is a directory above the key's grants. It shows only its permissions, and the names that lead to grants.
     pub is_bare: bool,
 }
 
@@ -83,15 +83,6 @@ impl Metadata {
             s3_bucket: None,
             is_bare: false,
         }
-    }
-
-    /// Returns this as the source of a copy. The real mode of a bare directory is hidden, so its copy must be private.
-    #[must_use]
-    pub fn for_copy(mut self) -> Self {
-        if self.is_bare {
-            self.entry.mode = OWNER_BITS;
-        }
-        self
     }
 
     /// Returns the version of the content.
