@@ -13,7 +13,7 @@
 //! Invariants: the pins are exactly those of the snapshots and the copies in progress; a locked snapshot is never removed, and its
 //! lock is never shortened.
 
-use gabion_protocol::access::{Reach, Right};
+use gabion_protocol::access::{Reach, Right, history_of};
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{SNAPSHOT_DIRECTORY, SNAPSHOT_MS_MAX};
 use gabion_protocol::messages::master::{AuditAction, Entry, LockEnd, SnapshotInfo};
@@ -308,13 +308,31 @@ fn path_of(rows: &dyn Rows, ino: Ino) -> Result<FsPath, RowsError> {
     path.ok_or_else(|| key::corrupt(&InodeKey(ino).encode(), "it cannot be reached from the root directory"))
 }
 
-/// Returns what clients are told about a snapshot. The totals are zero for a key that may read only a part of it.
+/// Returns what clients are told about a snapshot. For a key that may read only a part of it, the totals are those of that part.
 pub(crate) fn info(rows: &dyn Rows, row: &SnapshotKey, snapshot: Snapshot) -> Result<SnapshotInfo, RowsError> {
     let directory = path_of(rows, row.root)?;
-    let total = match paths::allows(rows, Need::READ, &directory) {
-        true => history::require(rows, &TotalKey(row.root), Some(snapshot.moment))?,
-        false => key::Total::default(),
+    let (at, mut total) = (Some(snapshot.moment), key::Total::default());
+    let parts = match rows.rights().filter(|_| !paths::allows(rows, Need::READ, &directory)) {
+        Some(rights) => {
+            let is_readable = |path: &FsPath| rights.history_reach(path) == Reach::Inside;
+            let is_top = |path: &FsPath| {
+                path.parent_and_name()
+                    .is_some_and(|(above, _)| above == directory || !is_readable(&above))
+            };
+            let histories = rights.grants.iter().filter_map(|grant| history_of(&grant.path));
+            Vec::from_iter(histories.filter(|path| directory.holds(path) && is_readable(path) && is_top(path)))
+        }
+        None => vec![directory.clone()],
     };
+    for part in parts {
+        if let Some(top) = lookup::descend(rows, row.root, part.names().skip(directory.names().count()), at)?
+            && let Some(own) = history::get(rows, &TotalKey(top), at)?
+        {
+            total.files += own.files;
+            total.directories += own.directories;
+            total.bytes += own.bytes;
+        }
+    }
     Ok(SnapshotInfo {
         directory,
         root: row.root,

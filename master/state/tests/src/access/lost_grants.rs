@@ -128,3 +128,20 @@ fn the_size_of_a_directory_above_the_grants_is_that_of_what_the_key_sees() {
         [(bytes, 7), (bytes, 6)]
     );
 }
+
+#[test]
+fn a_snapshot_above_a_history_has_the_totals_of_what_the_key_can_read() {
+    let (mut machine, mut root) = cluster();
+    for at in ["/d/own/f", "/d/own/below/f", "/d/hidden"] {
+        root.put(&mut machine, at);
+    }
+    root.run_all(&mut machine, [snapshot("/d")]);
+    for at in ["/d/own", "/d/own/.snapshot", "/d/own/below/.snapshot"] {
+        machine.change_keys(grant("ann", at, Right::Read));
+    }
+    let page = machine.read_as("ann", |rows| read::snapshots(rows, None, None, 9).unwrap());
+    assert_eq!(
+        Vec::from_iter(page.snapshots.iter().map(|snapshot| snapshot.files)),
+        [2]
+    );
+}
