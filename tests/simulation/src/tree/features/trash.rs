@@ -253,6 +253,8 @@ async fn undo(
             .0
             .extend(names.map(|name| (name.clone(), before.0[name].clone())));
     }
+    // A name gets no wider permissions than the file that has replaced it, whereas its other names keep theirs.
+    let is_replaced = !is_removal(call) && !is_truncation(call);
     let restore = Restore {
         source,
         options: Options::default().parents(true),
@@ -260,7 +262,7 @@ async fn undo(
         expected,
         old: (before, tree.past.len()),
         outer_links: Vec::new(),
-        knows: match (facts.contains(UPGRADED), is_versioned) {
+        knows: match (facts.contains(UPGRADED), is_versioned || is_replaced) {
             // Each copy that went to the trash before the upgrade is a separate file.
             (false, _) => Knows::Permissions,
             (true, true) => Knows::LinksOfEqualPermissions,
