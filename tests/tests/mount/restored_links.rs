@@ -82,3 +82,19 @@ fn a_restore_needs_room_for_a_linked_file_in_a_quota_that_leaves_the_trash() {
         };
     }
 }
+
+#[test]
+fn a_replaced_name_is_linked_again_unless_it_must_be_narrower() {
+    needs!();
+    let cluster = Cluster::plan().masters(1).start();
+    let mount = Mount::start(&cluster, &[]);
+    for (mode, links) in [(644, 2), (600, 1)] {
+        let run = |script: &str| mount.run(&format!("mkdir -p $M/{mode}; cd $M/{mode}; {script}"));
+        run("echo old > a; chmod 644 a; ln a b");
+        run(&format!("echo new > c; chmod {mode} c; mv c b"));
+        run(&format!("gabion trash restore /{mode}/b"));
+        run(&format!(
+            r#"[ "$(stat --cached=never -c '%a %h' a b | xargs)" = '644 {links} {mode} {links}' ]; [ $(cat b) = old ]"#
+        ));
+    }
+}
