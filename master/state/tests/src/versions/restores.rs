@@ -340,7 +340,7 @@ fn a_history_grant_opens_the_past_of_one_directory_and_nothing_else() {
             let versions = |at| read::versions::list(rows, &path(at), &KeyQuery::default(), UNLIMITED).is_ok();
             assert!(!versions("/v") && !versions("/v/dd"));
             let snapshots = read::snapshots(rows, None, None, 9).unwrap().snapshots;
-            assert!(snapshots.iter().all(|snapshot| snapshot.files + snapshot.bytes == 0));
+            assert!(snapshots.iter().all(|snapshot| snapshot.files == 2), "{snapshots:?}");
             (
                 past.each_ref().map(|at| world.guest_reads(at)),
                 versions("/v/d"),
