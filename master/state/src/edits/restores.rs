@@ -182,11 +182,20 @@ pub(super) fn prepare_undo(tx: &mut Tx<'_>, edit: &Edit, place: &FsPath) -> Resu
     let changes = &edit.options.attributes.changes;
     let (path, cause) = match &edit.action {
         _ if !changes.contains(&AttributeChange::Undoable) => return Ok(()),
-        // The object is gone, whether or not its directory stays.
-        EditAction::Update if folders::is_unmarked_by(changes) && names::find(tx.rows(), place)?.directory => {
-            (place.clone(), TrashCause::Removed)
+        EditAction::Update => {
+            let found = names::find(tx.rows(), place)?;
+            let attributes = tx.get(&key::AttributesKey(found.ino))?.unwrap_or_default();
+            let describes_object = |change: &AttributeChange| matches!(change, AttributeChange::Set { name, .. } | AttributeChange::Remove { name } if name.starts_with("s3."));
+            // A folder object is removed or replaced, whether or not its directory stays.
+            let cause = if found.directory && folders::is_unmarked_by(changes) {
+                TrashCause::Removed
+            } else if found.directory && folders::is_marked(tx, &attributes) && changes.iter().any(describes_object) {
+                TrashCause::Replaced
+            } else {
+                TrashCause::Changed
+            };
+            (place.clone(), cause)
         }
-        EditAction::Update => (place.clone(), TrashCause::Changed),
         EditAction::Rename { from_base, from, .. } => {
             let from = names::absolute(tx.rows(), *from_base, from)?;
             let from = symlinks::resolve_writable(tx.rows(), &from, FinalSymlink::Keep, Need::Name)?;

@@ -96,15 +96,14 @@ pub struct TrashEntry {
 pub enum TrashCause {
     /// It was removed. For an S3 key that ends in a slash, the entry is an empty copy of its directory.
     Removed,
-    /// Something else has taken its name.
+    /// Something else has taken its name. For an S3 key that ends in a slash, the entry is an empty copy of its directory.
     Replaced,
     /// The file was truncated to nothing. The entry is a copy of its former content.
     Truncated,
     /// A key that may not empty the trash has restored something, and then overwritten this file in place. The entry is a copy of the
     /// file's former content.
     Overwritten,
-    /// A restore has changed its permissions or attributes, or an S3 client has written its key with a slash at the end again. The
-    /// entry is a copy with the former ones, and that of a directory is empty.
+    /// A restore has changed its permissions or attributes. The entry is a copy with the former ones, and that of a directory is empty.
     Changed,
     /// A restore has renamed it. The entry is such a copy too.
     Renamed,
