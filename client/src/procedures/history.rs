@@ -169,8 +169,10 @@ impl History {
                 let source = if is_plain { target.clone() } else { stored_path(state) };
                 format!("gabion snapshot restore {}", word(&format!("{source}@{name}")))
             }
-            // A mount removes a directory after its entries, and those belong to it.
-            Store::Trash(ino) if state.metadata.entry.is_directory() => format!("gabion trash restore -r {}", ino.0),
+            // A mount removes a directory after its entries, and those belong to it. A copy stands only for a folder object.
+            Store::Trash(ino) if state.metadata.entry.is_directory() && state.file == *ino => {
+                format!("gabion trash restore -r {}", ino.0)
+            }
             Store::Trash(ino) => format!("gabion trash restore {} --parents --force", ino.0),
             Store::TrashedDirectory(ino) => format!("gabion trash restore {}:{path} --parents --force", ino.0),
             Store::Version(id) if target != state.path => format!("gabion versions restore {path} {id} --force"),

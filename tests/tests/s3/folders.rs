@@ -204,10 +204,70 @@ fn a_newer_folder_is_replaced_only_by_force_and_does_not_publish_the_older_one()
     assert_eq!(s3.request("GET", "/data/d/").anonymous().send().status, 403);
 }
 
+fn remove_tree(cluster: &Cluster, top: &str) {
+    cluster
+        .gabion()
+        .args(["rm", "-r", &format!("/s3/data/{top}")])
+        .run()
+        .ok();
+}
+
+#[test]
+fn folders_return_to_a_time_after_their_directories_were_removed() {
+    in_both_buckets(|cluster, s3| {
+        for top in ["deleted", "overwritten"] {
+            let (keys, before) = (put_tree(s3, top), moment());
+            for key in keys.iter().filter(|key| !key.ends_with("/f")) {
+                match top {
+                    "deleted" => delete(s3, key),
+                    _ => put_round(s3, key, 2),
+                }
+            }
+            remove_tree(cluster, top);
+            check_tree(cluster, s3, &format!("-r --force --at {before}"), top);
+        }
+    });
+}
+
+#[test]
+fn an_overwritten_folder_comes_back_by_its_path() {
+    in_both_buckets(|cluster, s3| {
+        put_tree(s3, "a");
+        put_round(s3, "a/", 2);
+        check_tree(cluster, s3, "--parents", "a");
+    });
+}
+
+#[test]
+fn the_command_in_the_history_of_a_folder_brings_back_only_that_object() {
+    in_both_buckets(|cluster, s3| {
+        for top in ["deleted", "overwritten"] {
+            let (key, file) = (format!("{top}/"), format!("{top}/f"));
+            put_with_mode(s3, &key, "old");
+            put_with_mode(s3, &file, "stays");
+            if top == "deleted" {
+                delete(s3, &key);
+            }
+            put_with_mode(s3, &key, "new");
+            let history = cluster
+                .gabion()
+                .args(["history", &format!("/s3/data/{top}")])
+                .run()
+                .ok();
+            let text = history.text();
+            let (_, rest) = text.split_once("gabion trash restore ").unwrap();
+            let arguments = rest.lines().next().unwrap().split_whitespace();
+            cluster.gabion().args(["trash", "restore"]).args(arguments).run().ok();
+            assert_eq!(get(s3, &format!("/data/{key}")).header(MODE), "old", "{history}");
+            assert_eq!(get(s3, &format!("/data/{file}")).header(MODE), "stays");
+        }
+    });
+}
+
 #[test]
 fn random_writes_and_deletions_of_folders_are_undone() {
     in_both_buckets(|cluster, s3| {
-        for seed in 0..9 {
+        for seed in 0..18 {
             let (mut random, top) = (fastrand::Rng::with_seed(seed), format!("seed{seed}"));
             let (mut keys, before) = (put_tree(s3, &top), moment());
             random.shuffle(&mut keys);
@@ -224,7 +284,11 @@ fn random_writes_and_deletions_of_folders_are_undone() {
                     delete(s3, key);
                 }
             }
-            if seed % 3 < 2 {
+            if seed >= 9 && seed % 3 > 0 {
+                // The directory may have gone with its last key.
+                put_round(s3, &format!("{top}/b/f"), 2);
+                remove_tree(cluster, &top);
+            } else if seed % 3 < 2 {
                 for key in &keys {
                     delete(s3, key);
                 }

@@ -89,6 +89,8 @@ pub(super) struct Old {
     pub(super) last_seen_ms: Option<i64>,
     /// For a version, that path. Its directory may have been renamed since.
     pub(super) last_path: Option<FsPath>,
+    /// For a directory in the trash, the copy whose folder object it gets in place of its own.
+    pub(super) folder: Option<Box<Metadata>>,
 }
 
 impl Old {
@@ -103,6 +105,7 @@ impl Old {
             file: None,
             last_seen_ms: None,
             last_path: None,
+            folder: None,
         }
     }
 
@@ -113,6 +116,12 @@ impl Old {
             .map(|child| child.found.attributes.owner.clone())
             .unwrap_or_default();
         Self::new(found, Origin::Unknown).into_parent()
+    }
+
+    /// Returns the copy in the trash that says which folder object it had, if any.
+    pub(super) fn folder_copy(&self) -> Option<&Metadata> {
+        let is_copy = self.found.entry.is_directory() && matches!(self.origin, Origin::Trash(_, Some(_)));
+        self.folder.as_deref().or(is_copy.then_some(&self.found))
     }
 
     pub(super) fn is_version(&self) -> bool {

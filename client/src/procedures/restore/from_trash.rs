@@ -8,14 +8,14 @@ use gabion_protocol::previous::removed_directories;
 
 use super::comparison::{Comparison, Old, Origin, Replaces, above, all, is_folder, is_unfinished, known, rebase};
 use super::removals::{
-    PAUSE_MS, Removal, by_number, is_content_of, is_directory_copy, is_directory_record, is_removed_tree,
-    keep_operation, order, prefer_trees, was_removed,
+    PAUSE_MS, Removal, by_number, choose_folders, is_content_of, is_directory_copy, is_directory_record,
+    is_removed_tree, keep_operation, order, prefer_trees, was_removed,
 };
 use super::unfinished::{Undoing, rival_paths};
 use super::{Removals, rewritten};
 use crate::base::error::{Context as _, unpack};
 use crate::versions::split_version_position;
-use crate::{Error, ErrorCode, FsPath, Ino, KeptIn, TrashEntry, TrashRef};
+use crate::{Error, ErrorCode, FsPath, KeptIn, TrashEntry, TrashRef};
 
 impl Comparison<'_> {
     pub(super) async fn with_trash_entry(&mut self, what: &TrashRef) -> Result<(), Error> {
@@ -141,18 +141,16 @@ impl Comparison<'_> {
         }
         let is_freed =
             |path: &FsPath| freed.contains_key(path) || above(path).any(|above| freed.get(&above) == Some(&true));
-        // An overwritten folder object is chosen like a replaced file.
-        let overwritten = Box::pin(self.overwritten_folders(&removals)).await?;
-        let is_record = |entry: &TrashEntry| is_directory_record(entry) && !overwritten.contains(&entry.id.ino);
         let is_wanted = |entry: &TrashEntry| self.options.force || named == Some(entry.id.ino);
-        removals.retain(|(entry, _)| match is_record(entry) {
+        removals.retain(|(entry, _)| match is_directory_record(entry) {
             true => is_wanted(entry) && self.is_in_place(),
             false => is_wanted(entry) || was_removed(entry) || is_freed(&entry.path),
         });
         removals.sort_by_key(|removal| Reverse(order(removal)));
         // The removal of a folder object does not say when its directory went.
         let own = removals.iter().find(|(entry, _)| entry.path == *path);
-        let went_last = is_gone && own.is_some_and(|(entry, _)| !is_directory_copy(entry) || is_record(entry));
+        let went_last =
+            is_gone && own.is_some_and(|(entry, _)| !is_directory_copy(entry) || is_directory_record(entry));
         match (&continued, which) {
             (Some(undoing), _) => removals.retain(|(entry, _)| undoing.includes(which, entry)),
             (None, Removals::Last) => keep_operation(&mut removals, |entry| went_last && entry.path == *path),
@@ -163,9 +161,9 @@ impl Comparison<'_> {
         let spends_number = is_gone && removals.len() > 1 && removals.iter().any(is_top);
         let begun =
             Undoing::new(which, &removals, self.client.clocks().leader_ms).filter(|_| self.keeps_choice(spends_number));
-        let records = Vec::from_iter(removals.extract_if(.., |(entry, _)| is_record(entry)));
+        let records = Vec::from_iter(removals.extract_if(.., |(entry, _)| is_directory_record(entry)));
         self.follow_renames(&mut removals).await?;
-        prefer_trees(&mut removals);
+        let copies = prefer_trees(&mut removals);
         if let Some(undoing) = &continued {
             self.warn(&format!("this continues an unfinished restore of {path}"));
             let entries = Vec::from_iter(removals.iter().map(|(entry, _)| entry));
@@ -173,14 +171,16 @@ impl Comparison<'_> {
             removals.retain(|(entry, _)| !passed.contains(&entry.id.ino));
         }
         let chosen = self.choose_removals(which, removals, continued.as_ref().or(begun.as_ref()));
+        let folders = choose_folders(copies, &chosen, self.takes_first(which));
         let links = self.returned_links(&chosen)?;
         let time = |(entry, _): &Removal| (entry.path.clone(), self.kept(entry));
         let times = BTreeMap::from_iter(records.iter().chain(chosen.values()).map(time));
         let (left, is_old) = (
-            total - chosen.len() - records.len(),
+            total - chosen.len() - records.len() - folders.len(),
             chosen.values().any(|(entry, _)| entry.origin.is_none()),
         );
         let mut state = self.describe_removals(Vec::from_iter(chosen.into_values())).await?;
+        Box::pin(self.add_folders(&mut state, folders)).await?;
         self.add_records(&mut state, records).await?;
         for (path, old) in links {
             state.entry(path).or_insert(Some(old));
@@ -227,25 +227,23 @@ impl Comparison<'_> {
         self.open_trees().await
     }
 
-    /// Returns the numbers of those `removals` that keep a folder object which another one has replaced.
-    async fn overwritten_folders(&self, removals: &[Removal]) -> Result<BTreeSet<Ino>, Error> {
-        let mut reads = Vec::new();
-        for (entry, _) in removals {
-            if entry.entry.is_directory()
-                && entry
-                    .origin
-                    .as_ref()
-                    .is_some_and(|origin| origin.cause == TrashCause::Changed)
-            {
-                reads.push(self.folder_number(entry.id.ino));
+    /// Gives the directories of `state` the folder objects that [`choose_folders`] has returned.
+    async fn add_folders(
+        &self,
+        state: &mut BTreeMap<FsPath, Option<Old>>,
+        folders: Vec<(Removal, bool)>,
+    ) -> Result<(), Error> {
+        let copies = folders.iter().map(|(copy, _)| self.describe_removal(copy.clone()));
+        let copies = all(Vec::from_iter(copies)).await?;
+        for (((entry, _), is_preferred), copy) in folders.into_iter().zip(copies) {
+            match state.entry(entry.path).or_default() {
+                Some(tree) if is_preferred || !is_folder(&tree.found) => tree.folder = Some(Box::new(copy.found)),
+                // The directory is inside a tree.
+                vacant @ None if is_preferred => *vacant = Some(copy),
+                _ => {}
             }
         }
-        Ok(all(reads).await?.into_iter().flatten().collect())
-    }
-
-    /// Returns `ino` if that is a folder object.
-    async fn folder_number(&self, ino: Ino) -> Result<Option<Ino>, Error> {
-        Ok(known(self.inode(ino).await)?.filter(is_folder).map(|_| ino))
+        Ok(())
     }
 
     /// Returns where `entry` is kept, and since when.

@@ -1,11 +1,12 @@
 //! Orders removals, and groups them into operations. This does no I/O.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_protocol::messages::master::{TrashCause, TrashOrigin};
 
-use crate::{Ino, TrashEntry, TrashRef};
+use super::comparison::above;
+use crate::{FsPath, Ino, TrashEntry, TrashRef};
 
 /// The longest pause within one operation. A file server or a gateway is the same process for weeks.
 pub(super) const PAUSE_MS: i64 = 60_000;
@@ -59,18 +60,48 @@ pub(super) fn is_removed_tree(entry: &TrashEntry) -> bool {
     entry.entry.is_directory() && was_removed(entry) && !is_directory_copy(entry)
 }
 
-/// Drops the copies that would take the path of their own original, or of a directory with entries.
-pub(super) fn prefer_trees(removals: &mut Vec<Removal>) {
+/// Takes out the copies that would take the path of their own original, or of a directory with entries, and returns them.
+pub(super) fn prefer_trees(removals: &mut Vec<Removal>) -> Vec<Removal> {
     let (mut inodes, mut paths) = (BTreeSet::new(), BTreeSet::new());
     for (tree, _) in removals.iter().filter(|(entry, _)| is_removed_tree(entry)) {
         inodes.insert(tree.id.ino);
         paths.extend((tree.entry.children > 0).then(|| tree.path.clone()));
     }
-    removals.retain(|(entry, _)| {
+    Vec::from_iter(removals.extract_if(.., |(entry, _)| {
         let original = entry.origin.as_ref().and_then(|origin| origin.original);
         let has_tree = paths.contains(&entry.path) || original.is_some_and(|original| inodes.contains(&original.ino));
-        !is_directory_copy(entry) || !has_tree
-    });
+        is_directory_copy(entry) && has_tree
+    }))
+}
+
+/// Returns the first or the newest of the `copies` for each path that a `chosen` tree brings back, and whether it is preferred to a
+/// folder object that the tree has there. The copies are sorted from the newest on.
+pub(super) fn choose_folders(
+    mut copies: Vec<Removal>,
+    chosen: &BTreeMap<FsPath, Removal>,
+    takes_first: bool,
+) -> Vec<(Removal, bool)> {
+    if takes_first {
+        copies.reverse();
+    }
+    let (mut paths, mut folders) = (BTreeSet::new(), Vec::new());
+    for copy in copies {
+        let path = &copy.0.path;
+        let is_tree = |(entry, _): &&Removal| is_removed_tree(entry);
+        let tree = match chosen.get(path) {
+            Some(own) => Some(own).filter(is_tree),
+            None => above(path).find_map(|above| chosen.get(&above).filter(is_tree)),
+        };
+        if let Some(tree) = tree
+            && paths.insert(path.clone())
+        {
+            let is_older = order(&copy) < order(tree);
+            if is_older || !takes_first {
+                folders.push((copy, is_older == takes_first));
+            }
+        }
+    }
+    folders
 }
 
 /// Keeps the `removals` of one operation, which are sorted from the newest on. It ends with the one that `is_last`, or else with the

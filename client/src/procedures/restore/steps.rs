@@ -200,6 +200,7 @@ impl<'a> Planner<'a> {
         }
         if is_directory {
             self.prepare_directory(path, old, &mut wanted);
+            self.give_folder(path, old, &mut wanted);
             let is_exposed = is_exposed && wanted.entry.mode & 0o011 != 0;
             self.directories.insert(
                 path.clone(),
@@ -235,6 +236,24 @@ impl<'a> Planner<'a> {
             ..Step::new(if is_directory { Act::Make } else { Act::Copy }, path, replaced)
         });
         Ok(())
+    }
+
+    /// Gives the directory that comes back as `wanted` the folder object that was chosen for it. One that leaves the trash as itself
+    /// gets that in a later step, so that the trash keeps its own.
+    fn give_folder(&mut self, path: &FsPath, old: &Old, wanted: &mut Metadata) {
+        let Some(folder) = old.folder.as_deref().filter(|_| brings_other_folder(old, wanted)) else {
+            return;
+        };
+        if !matches!(old.origin, Origin::Trash(..)) {
+            return replace_folder(wanted, folder);
+        }
+        let mut changed = wanted.clone();
+        replace_folder(&mut changed, folder);
+        self.push(Step {
+            wanted: Some(Box::new(changed)),
+            is_late: true,
+            ..Step::new(Act::Change, path, Some(&*wanted))
+        });
     }
 
     /// Links the other names of each rewritten file to its old content, unless that would give somebody access.
@@ -326,16 +345,17 @@ impl<'a> Planner<'a> {
         let (of, is_directory) = (self.of, present.entry.is_directory());
         self.restore.inodes.insert(path.clone(), present.entry.ino);
         // A directory that the user has chosen as the target keeps its permissions. So does another user's entry.
-        let is_chosen = !of.is_in_place() && is_directory && path.holds(&of.target);
+        let is_original = matches!(old.origin, Origin::Trash(_, Some(original)) if original.ino == present.entry.ino);
+        let is_chosen = !of.is_in_place() && is_directory && path.holds(&of.target) && !is_original;
         let mut wanted = present.clone();
         if !old.is_parent && !is_chosen && !of.is_foreign(present) {
             let restored = self.narrowing.wanted(of.options, path, (pair, old), false);
+            if let Some(folder) = old.folder_copy().filter(|_| brings_other_folder(old, present)) {
+                replace_folder(&mut wanted, folder);
+            }
             if matches!(old.origin, Origin::Stored(_) | Origin::Trash(_, Some(_))) {
                 let extended = &mut wanted.attributes.extended;
-                // A folder object is replaced as a whole. The trash does not say whether the earlier one was public.
-                if brings_other_folder(old, present) {
-                    extended.retain(|(name, _)| !describes_object(name) && !name.starts_with(OBJECT_ACL));
-                } else if is_folder(&old.found) && matches!(old.origin, Origin::Stored(_)) {
+                if is_folder(&old.found) && matches!(old.origin, Origin::Stored(_)) {
                     extended.retain(|(name, _)| !describes_object(name));
                 }
                 // The newer attributes of a directory or a linked file stay, unless newer entries go too.
@@ -503,15 +523,28 @@ fn describes_object(name: &str) -> bool {
     name.starts_with("s3.") && !is_setting(name)
 }
 
-/// Returns whether `old` is a copy in the trash that gives the directory `present` another folder object, or takes its own away.
+/// Replaces the folder object of `directory` as a whole. The trash does not say whether the one of `copy` was public.
+fn replace_folder(directory: &mut Metadata, copy: &Metadata) {
+    let extended = &mut directory.attributes.extended;
+    extended.retain(|(name, _)| !describes_object(name) && !name.starts_with(OBJECT_ACL));
+    extended.extend(
+        copy.attributes
+            .extended
+            .iter()
+            .filter(|(name, _)| describes_object(name))
+            .cloned(),
+    );
+}
+
+/// Returns whether `old` has a copy in the trash that gives the directory `present` another folder object, or takes its own away.
 fn brings_other_folder(old: &Old, present: &Metadata) -> bool {
     let differs = |one: &Metadata, other: &Metadata| {
         let mut attributes = one.attributes.extended.iter();
         attributes.any(|(name, value)| describes_object(name) && other.attribute(name) != Some(value.as_slice()))
     };
-    matches!(old.origin, Origin::Trash(_, Some(_)))
-        && (is_folder(&old.found) || is_folder(present))
-        && (differs(&old.found, present) || differs(present, &old.found))
+    old.folder_copy().is_some_and(|copy| {
+        (is_folder(copy) || is_folder(present)) && (differs(copy, present) || differs(present, copy))
+    })
 }
 
 /// Returns the permissions that each file gets from one of the `steps`.

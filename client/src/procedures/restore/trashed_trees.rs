@@ -69,7 +69,11 @@ impl Comparison<'_> {
                 .collect::<Result<Vec<_>, _>>()?;
             let present = all(Vec::from_iter(paths.iter().map(|path| self.stat(path)))).await?;
             for ((inside, found), present) in paths.into_iter().zip(entries).zip(present) {
-                let old = Old::new(found, Origin::Trash(within(self, &inside)?, None));
+                let mut old = Old::new(found, Origin::Trash(within(self, &inside)?, None));
+                if old.found.entry.is_directory() {
+                    let chosen = self.pairs.get(&inside).and_then(|pair| pair.old.as_ref());
+                    old.folder = chosen.and_then(Old::folder_copy).cloned().map(Box::new);
+                }
                 pending.extend(is_tree(&old).then(|| inside.clone()));
                 let pair = Pair::new(Some(old), present);
                 self.pairs.insert(inside, pair);
