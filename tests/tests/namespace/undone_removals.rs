@@ -367,3 +367,27 @@ fn the_printed_undo_of_a_restore_leaves_earlier_work_alone() {
         assert_eq!(gabion(&cluster, "cat /d/f /d/thesis"), "newfinal");
     }
 }
+
+#[test]
+fn a_file_returns_to_a_time_although_its_directory_was_removed_later() {
+    let cluster = Cluster::plan().masters(1).start();
+    gabion(&cluster, "mkdir /versioned");
+    gabion(&cluster, "versions enable /versioned");
+    for top in ["/gone", "/merged", "/versioned"] {
+        for name in ["replaced", "kept", "below/f"] {
+            put(&cluster, &format!("{top}/d/{name}"), "old");
+        }
+        let time = jiff::Timestamp::now();
+        gabion(&cluster, &format!("rm -r {top}/d/below"));
+        for name in ["replaced", "below/f"] {
+            put(&cluster, &format!("{top}/d/{name}"), "new");
+        }
+        gabion(&cluster, &format!("rm -r {top}/d"));
+        if top != "/gone" {
+            put(&cluster, &format!("{top}/d/later"), "new");
+        }
+        gabion(&cluster, &format!("trash restore -r --force --at {time} {top}"));
+        let found = gabion(&cluster, &format!("cat {top}/d/replaced {top}/d/kept {top}/d/below/f"));
+        assert_eq!(found, "oldoldold", "{top}");
+    }
+}

@@ -71,7 +71,7 @@ impl Comparison<'_> {
         self.add_records(&mut state, records).await?;
         self.add(state, |_| kept).await?;
         self.check_parents(what)?;
-        self.open_trees().await
+        self.open_trees(false).await
     }
 
     /// Refuses to bring back missing directories above the target, unless the options allow that.
@@ -224,7 +224,7 @@ impl Comparison<'_> {
             times.get(path).copied().unwrap_or((KeptIn::Trash, first_ms))
         })
         .await?;
-        self.open_trees().await
+        self.open_trees(self.takes_first(which)).await
     }
 
     /// Gives the directories of `state` the folder objects that [`choose_folders`] has returned.

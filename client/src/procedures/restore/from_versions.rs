@@ -253,7 +253,7 @@ impl Comparison<'_> {
                 old.is_parent = false;
             }
         }
-        self.open_trees().await
+        self.open_trees(false).await
     }
 
     /// Adds the null versions that have gone to the trash since `at_ms`. `displaced` has the paths whose null version may be there, each

@@ -8,7 +8,8 @@ use crate::{Error, ErrorCode, FsPath};
 impl Comparison<'_> {
     /// Adds the entries of each directory in the trash that cannot come back in one step. One that is merged into an existing directory
     /// cannot, and neither can one whose files need versions. The others bring their entries along, which then count as present.
-    pub(super) async fn open_trees(&mut self) -> Result<(), Error> {
+    /// If the restore `takes_first` states, one that has left its path before the directory did is preferred to the directory's entry.
+    pub(super) async fn open_trees(&mut self, takes_first: bool) -> Result<(), Error> {
         let is_tree = |old: &Old| {
             old.found.entry.is_directory() && matches!(old.origin, Origin::Trash(_, None)) && !old.is_parent
         };
@@ -69,9 +70,16 @@ impl Comparison<'_> {
                 .collect::<Result<Vec<_>, _>>()?;
             let present = all(Vec::from_iter(paths.iter().map(|path| self.stat(path)))).await?;
             for ((inside, found), present) in paths.into_iter().zip(entries).zip(present) {
+                let chosen = self.pairs.get(&inside).and_then(|pair| pair.old.as_ref());
+                let is_earlier = |chosen: &Old| {
+                    let has_left = chosen.last_seen_ms.is_some_and(|seen_ms| seen_ms < removed.removed_ms);
+                    has_left && !chosen.is_parent && chosen.folder_copy().is_none()
+                };
+                if takes_first && chosen.is_some_and(is_earlier) {
+                    continue;
+                }
                 let mut old = Old::new(found, Origin::Trash(within(self, &inside)?, None));
                 if old.found.entry.is_directory() {
-                    let chosen = self.pairs.get(&inside).and_then(|pair| pair.old.as_ref());
                     old.folder = chosen.and_then(Old::folder_copy).cloned().map(Box::new);
                 }
                 pending.extend(is_tree(&old).then(|| inside.clone()));

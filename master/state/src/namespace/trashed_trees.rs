@@ -59,7 +59,7 @@ fn removals_of(rows: &dyn Rows, path: &FsPath, through: Option<Ino>) -> Result<V
             let is_copy = removal.origin.as_ref().is_some_and(|origin| origin.original.is_some());
             if removal.deadline > now
                 && shows(rows, &removal, path)?
-                && !(is_copy && through.is_none() && key::require(rows, &key::InodeKey(top.ino))?.is_directory())
+                && !(is_copy && through.is_none() && key::require(rows, &InodeKey(top.ino))?.is_directory())
                 && !trash_rows::is_directory_record(rows, top.ino)?
                 && let Some((ino, entry)) = descend(rows, top.ino, &names[depth..], through)?
             {
