@@ -212,7 +212,12 @@ impl Restore<'_> {
         if self.knows == Knows::LinksOfEqualPermissions || keeps_owners {
             let mut files = Vec::new();
             for (path, node) in &mut expected.0 {
-                let Node { id, permissions, .. } = found.0[path];
+                let Node {
+                    id,
+                    permissions,
+                    ref group,
+                    ..
+                } = found.0[path];
                 // With the old permissions, only a difference between those separates two names.
                 let permissions = if choice == Choice::Old {
                     node.permissions
@@ -221,7 +226,7 @@ impl Restore<'_> {
                 };
                 // An image shows the superuser both for that owner and for none, which are different owners.
                 let may_differ = keeps_owners && permissions.is_some_and(|shown| shown.owner == SUPERUSER);
-                let file = (node.id, permissions, may_differ.then_some(id));
+                let file = (node.id, permissions, group, may_differ.then_some(id));
                 node.id = files.iter().position(|other| *other == file).unwrap_or(files.len()) as u64;
                 files.push(file);
             }

@@ -218,6 +218,7 @@ async fn read_tree(client: &Client, top: &FsPath, contents: &mut Contents) -> Im
         image.0.insert(
             name,
             Node {
+                group: attributes.group.clone(),
                 id: entry.ino.0,
                 content,
                 permissions,

@@ -36,6 +36,8 @@ pub(crate) struct Node {
     pub(crate) permissions: Option<Permissions>,
     /// Whether it was observed without an owner. Its permissions then show the superuser.
     pub(crate) is_ownerless: bool,
+    /// The group that was observed. It allows nothing, but all names of a file share it.
+    pub(crate) group: String,
 }
 
 impl Node {
@@ -45,6 +47,7 @@ impl Node {
             content,
             permissions,
             is_ownerless: false,
+            group: String::new(),
         }
     }
 
