@@ -212,3 +212,26 @@ fn the_empty_former_directory_of_a_team_hides_no_earlier_removal() {
     }
     assert_eq!(ann.may(&cluster, "cat /teams/a/early"), "text");
 }
+
+#[test]
+fn a_file_comes_back_private_if_a_directory_above_the_grant_has_opened() {
+    let cluster = Cluster::plan().masters(1).start();
+    let (ann, _) = two_teams(&cluster);
+    operate(&cluster, "admin key grant ann /teams/a --manage --history --apply");
+    for name in ["trashed", "kept"] {
+        ann.may(&cluster, &format!("upload - /teams/a/{name}"));
+    }
+    for line in [
+        "chmod -R 755 /teams",
+        "chmod 700 /teams",
+        "snapshot create /teams@s",
+        "rm /teams/a/trashed /teams/a/kept",
+        "chmod 755 /teams",
+    ] {
+        operate(&cluster, line);
+    }
+    ann.may(&cluster, "trash restore /teams/a/trashed");
+    ann.may(&cluster, "snapshot restore /teams/a/kept@s");
+    let listed = ann.may(&cluster, "ls -l /teams/a");
+    assert_eq!(listed.matches("rwx------").count(), 2, "{listed}");
+}

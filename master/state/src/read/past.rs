@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use gabion_protocol::access::Reach;
 use gabion_protocol::ids::Ino;
+use gabion_protocol::keys::split_delegate;
 use gabion_protocol::limits::{DEPTH_MAX, SNAPSHOT_DIRECTORY};
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{FormerName, VERSION_SEPARATOR, VERSIONS_DIRECTORY, split_version_position};
@@ -268,8 +269,7 @@ impl Sides {
         let own = trail::guard(rows, place.ino, &place.inode, place.at)?;
         let mut visible = Vec::new();
         for (ino, guard) in then.unwrap_or_else(|| unknown(&own.owner)) {
-            // The directories above a grant let everybody pass.
-            if inodes::reach(rows, ino)? != Reach::Ancestor {
+            if !is_passed(rows, ino, &guard)? {
                 visible.push((ino, guard));
             }
         }
@@ -491,6 +491,19 @@ impl Sides {
 
 fn is_live(inode: &Inode) -> bool {
     inode.has_name() && !inode.is_old_version()
+}
+
+/// Returns whether the reader of `rows` need not check the former `guard` of a `directory` above its grants. A console lets its people
+/// pass there. A mount enforces the present permissions itself, unless it begins further down, so it needs only those that have changed.
+fn is_passed(rows: &dyn Rows, directory: Ino, guard: &Guard) -> Result<bool, RowsError> {
+    if inodes::reach(rows, directory)? != Reach::Ancestor {
+        return Ok(false);
+    }
+    let is_person = rows
+        .rights()
+        .is_some_and(|rights| split_delegate(&rights.key).is_some());
+    let inode = key::require(rows, &InodeKey(directory))?;
+    Ok(is_person || trail::guard(rows, directory, &inode, None)? == *guard)
 }
 
 /// Returns the paths that `way` stands for now, from each of its names that another entry has taken. It led to `ino` in a snapshot.
