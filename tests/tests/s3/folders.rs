@@ -297,3 +297,14 @@ fn random_writes_and_deletions_of_folders_are_undone() {
         }
     });
 }
+
+#[test]
+fn later_states_inside_a_removed_tree_give_way_without_force() {
+    let (cluster, s3) = start_alone(&[]);
+    let (keys, before) = (put_tree(&s3, "a"), moment());
+    for key in &keys {
+        put_round(&s3, key, 2);
+    }
+    remove_tree(&cluster, "a");
+    check_tree(&cluster, &s3, &format!("-r --at {before}"), "a");
+}

@@ -178,6 +178,8 @@ pub(super) struct Pair {
     pub(super) is_same: bool,
     /// Whether `present` is still inside a directory in the trash, which comes back first.
     pub(super) is_arriving: bool,
+    /// Whether that arriving entry is a later state than the chosen one. It is nobody's present work, so it may be replaced.
+    pub(super) gives_way: bool,
 }
 
 /// Which of the present entries a restore may replace.

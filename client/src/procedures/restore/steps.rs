@@ -302,6 +302,7 @@ impl<'a> Planner<'a> {
                 elsewhere,
             ),
             _ if !of.target.holds(path) => (ErrorCode::NotDirectory, format!("{path} is not a directory"), elsewhere),
+            _ if of.pairs.get(path).is_some_and(|pair| pair.gives_way) => return Ok(true),
             Replaces::Everything => return Ok(true),
             Replaces::Files if !entry.is_directory() || entry.children == 0 => return Ok(true),
             Replaces::Files => (

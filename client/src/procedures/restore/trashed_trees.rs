@@ -42,6 +42,8 @@ impl Comparison<'_> {
             let within = |of: &Self, inside: &FsPath| {
                 rebase(inside, &path, &removed.path).map(|inside| of.inside(&removed, inside))
             };
+            let is_preferred =
+                |chosen: &Old| takes_first && chosen.last_seen_ms.is_some_and(|seen_ms| seen_ms < removed.removed_ms);
             if !merges && !needs_versions {
                 let after = self.pairs.range(path.clone()..).map(|(other, _)| other).skip(1);
                 let after = after.take_while(|other| other.as_str().starts_with(path.as_str()));
@@ -51,6 +53,7 @@ impl Comparison<'_> {
                         let present = Some(self.inode(found.id.ino).await?);
                         let pair = self.pairs.entry(inside).or_default();
                         (pair.present, pair.is_arriving) = (present, true);
+                        pair.gives_way = pair.old.as_ref().is_some_and(is_preferred);
                     }
                 }
                 continue;
@@ -71,11 +74,9 @@ impl Comparison<'_> {
             let present = all(Vec::from_iter(paths.iter().map(|path| self.stat(path)))).await?;
             for ((inside, found), present) in paths.into_iter().zip(entries).zip(present) {
                 let chosen = self.pairs.get(&inside).and_then(|pair| pair.old.as_ref());
-                let is_earlier = |chosen: &Old| {
-                    let has_left = chosen.last_seen_ms.is_some_and(|seen_ms| seen_ms < removed.removed_ms);
-                    has_left && !chosen.is_parent && chosen.folder_copy().is_none()
-                };
-                if takes_first && chosen.is_some_and(is_earlier) {
+                if chosen
+                    .is_some_and(|chosen| is_preferred(chosen) && !chosen.is_parent && chosen.folder_copy().is_none())
+                {
                     continue;
                 }
                 let mut old = Old::new(found, Origin::Trash(within(self, &inside)?, None));
