@@ -308,3 +308,14 @@ fn later_states_inside_a_removed_tree_give_way_without_force() {
     remove_tree(&cluster, "a");
     check_tree(&cluster, &s3, &format!("-r --at {before}"), "a");
 }
+
+#[test]
+fn folders_that_were_removed_and_uploaded_again_return_to_a_time() {
+    let (cluster, s3) = start_alone(&[]);
+    let (keys, before) = (put_tree(&s3, "a"), moment());
+    remove_tree(&cluster, "a");
+    for key in &keys {
+        put_round(&s3, key, 2);
+    }
+    check_tree(&cluster, &s3, &format!("-r --force --at {before}"), "a");
+}

@@ -351,7 +351,12 @@ impl<'a> Planner<'a> {
         let mut wanted = present.clone();
         if !old.is_parent && !is_chosen && !of.is_foreign(present) {
             let restored = self.narrowing.wanted(of.options, path, (pair, old), false);
-            if let Some(folder) = old.folder_copy().filter(|_| brings_other_folder(old, present)) {
+            // A directory that is merged into another one hands over its own folder object.
+            let hands_over = is_folder(&old.found)
+                && matches!(old.origin, Origin::Trash(..) | Origin::Opened(_))
+                && (of.replaces == Replaces::Everything || pair.gives_way || !is_folder(present));
+            let folder = old.folder_copy().or(hands_over.then_some(&old.found));
+            if let Some(folder) = folder.filter(|folder| is_other_folder(folder, present)) {
                 replace_folder(&mut wanted, folder);
             }
             if matches!(old.origin, Origin::Stored(_) | Origin::Trash(_, Some(_))) {
@@ -539,13 +544,15 @@ fn replace_folder(directory: &mut Metadata, copy: &Metadata) {
 
 /// Returns whether `old` has a copy in the trash that gives the directory `present` another folder object, or takes its own away.
 fn brings_other_folder(old: &Old, present: &Metadata) -> bool {
+    old.folder_copy().is_some_and(|copy| is_other_folder(copy, present))
+}
+
+fn is_other_folder(copy: &Metadata, present: &Metadata) -> bool {
     let differs = |one: &Metadata, other: &Metadata| {
         let mut attributes = one.attributes.extended.iter();
         attributes.any(|(name, value)| describes_object(name) && other.attribute(name) != Some(value.as_slice()))
     };
-    old.folder_copy().is_some_and(|copy| {
-        (is_folder(copy) || is_folder(present)) && (differs(copy, present) || differs(present, copy))
-    })
+    (is_folder(copy) || is_folder(present)) && (differs(copy, present) || differs(present, copy))
 }
 
 /// Returns the permissions that each file gets from one of the `steps`.
