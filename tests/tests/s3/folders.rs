@@ -319,3 +319,15 @@ fn folders_that_were_removed_and_uploaded_again_return_to_a_time() {
     }
     check_tree(&cluster, &s3, &format!("-r --force --at {before}"), "a");
 }
+
+#[test]
+fn an_overwritten_folder_follows_the_rename_of_its_directory() {
+    let (cluster, s3) = start_alone(&[]);
+    put_with_mode(&s3, "a/", "old");
+    let before = moment();
+    put_with_mode(&s3, "a/", "new");
+    cluster.gabion().args(["mv", "/s3/data/a", "/s3/data/z"]).run().ok();
+    restore(&cluster, &format!("-r --force --at {before}"));
+    assert_eq!(get(&s3, "/data").all("Key"), ["z/"]);
+    assert_eq!(get(&s3, "/data/z/").header(MODE), "old");
+}

@@ -6,7 +6,7 @@ use gabion_protocol::limits::DEPTH_MAX;
 use gabion_protocol::messages::master::{HistoryPart, Lead, PathThen};
 
 use super::comparison::{Comparison, known};
-use super::removals::Removal;
+use super::removals::{Removal, is_directory_copy};
 use crate::{Error, FsPath, Ino, Metadata, TrashEntry, TrashRef};
 
 impl Comparison<'_> {
@@ -15,7 +15,15 @@ impl Comparison<'_> {
         let mut places = BTreeMap::new();
         for (entry, reference) in removals {
             if entry.origin.is_some() && matches!(reference, TrashRef::Ino(_)) {
-                entry.path = self.follow(entry, &mut places).await?;
+                // The copy of a directory goes where that directory is.
+                let own = match entry.origin.as_ref().and_then(|origin| origin.original) {
+                    Some(original) if is_directory_copy(entry) => self.path_of(original.ino, &places).await?,
+                    _ => None,
+                };
+                entry.path = match own.filter(|own| self.source.holds(own)) {
+                    Some(own) => own,
+                    None => self.follow(entry, &mut places).await?,
+                };
                 places.extend(entry.entry.is_directory().then(|| (entry.id.ino, entry.path.clone())));
             }
         }
