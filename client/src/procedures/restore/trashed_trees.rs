@@ -47,16 +47,27 @@ impl Comparison<'_> {
             if !merges && !needs_versions {
                 let after = self.pairs.range(path.clone()..).map(|(other, _)| other).skip(1);
                 let after = after.take_while(|other| other.as_str().starts_with(path.as_str()));
+                let mut arrivals = Vec::new();
                 for inside in Vec::from_iter(after.filter(|other| path.holds(other)).cloned()) {
                     let found = known(self.client.trash_entry(&within(self, &inside)?).await)?;
                     if let Some(found) = found.filter(|found| found.id.removed == removed.id.removed) {
-                        let present = Some(self.inode(found.id.ino).await?);
-                        let pair = self.pairs.entry(inside).or_default();
-                        (pair.present, pair.is_arriving) = (present, true);
-                        pair.gives_way = pair.old.as_ref().is_some_and(is_preferred);
+                        arrivals.push((inside, self.inode(found.id.ino).await?));
                     }
                 }
-                continue;
+                // An arriving directory would keep the entries of an earlier one in the trash.
+                let hides_tree = arrivals.iter().any(|(inside, found)| {
+                    let chosen = self.pairs[inside].old.as_ref();
+                    found.entry.is_directory()
+                        && chosen.is_some_and(|old| is_tree(old) && old.found.entry.children > 0 && is_preferred(old))
+                });
+                if !hides_tree || !self.client.is_upgraded() {
+                    for (inside, found) in arrivals {
+                        let pair = self.pairs.entry(inside).or_default();
+                        (pair.present, pair.is_arriving) = (Some(found), true);
+                        pair.gives_way = pair.old.as_ref().is_some_and(is_preferred);
+                    }
+                    continue;
+                }
             }
             if !self.client.is_upgraded() {
                 let message = format!("cannot merge {} into {path} during an upgrade", removed.path);
