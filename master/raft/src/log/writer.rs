@@ -110,12 +110,15 @@ pub(super) fn run(
         }
         let started = Instant::now();
         let written = write_synced(db, &batch, space).and_then(|()| {
-            // This comes before the confirmation, which may begin a file that is not durable yet.
-            let generation = stamp.and_then(|_| wal::generation(db));
-            if std::mem::replace(&mut marked, generation) != generation {
+            let generation = || stamp.and_then(|_| wal::generation(db));
+            confirm(db, stamp, space)?;
+            // The confirmation may have begun a file. RocksDB deletes the one before it after a flush, so this one must be durable.
+            while marked != generation() {
+                marked = generation();
+                write_synced(db, &new_batch(db, stamp), space)?;
                 wal::mark_filled(db);
             }
-            confirm(db, stamp, space)
+            Ok(())
         });
         if let Err(error) = written {
             tracing::error!(%error, path = %db.path().display(), "cannot write the raft log; aborting the process");
