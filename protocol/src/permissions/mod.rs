@@ -11,6 +11,7 @@ mod intent;
 mod linux;
 mod new_mode;
 mod past;
+mod team;
 #[cfg(test)]
 mod tests;
 mod text;

@@ -13,6 +13,7 @@ use gabion_protocol::limits::S3_CACHE_MS;
 use gabion_protocol::messages::master::{ConnectionKind, DefaultAccess, KeyChange, KeyInfo, KeyPlan, PinRequest};
 use serde::Serialize;
 
+use super::team;
 use crate::args::admin::access::{Applying, Key, KeyRevoke};
 use crate::context::Context;
 use crate::print::object;
@@ -100,11 +101,21 @@ pub(crate) async fn run(context: &Context, command: Key) -> Result<(), Failure> 
         Key::Limits(printing) => return super::key_limits::list(context, printing.output).await,
         Key::Grant(grant) => {
             let (names, path, right) = (grant.names.0, grant.path, grant.right.into());
-            if grant.history {
-                let plan = grant_with_history(context, names, path, right, grant.applying.apply).await?;
-                return show_plan(context, plan, &grant.applying);
+            let (groups, apply) = (
+                grant.team.then(|| team::groups(&names)).transpose()?,
+                grant.applying.apply,
+            );
+            let mut plan = if grant.history {
+                grant_with_history(context, names, path.clone(), right, apply).await?
+            } else {
+                let path = path.clone();
+                let change = KeyChange::Grant { names, path, right };
+                context.operator.change_keys(change, apply).await?
+            };
+            if let Some(groups) = groups {
+                team::admit(context, (&groups, &path), apply, &mut plan).await?;
             }
-            (KeyChange::Grant { names, path, right }, grant.applying)
+            return show_plan(context, plan, &grant.applying);
         }
         Key::Withdraw(withdraw) => {
             let (names, mut path) = (withdraw.names.0, withdraw.path);

@@ -5,4 +5,5 @@ pub(crate) mod key;
 mod key_limits;
 mod person;
 pub(super) mod root;
+mod team;
 pub(super) mod tls;

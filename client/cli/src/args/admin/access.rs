@@ -115,6 +115,9 @@ With --history, the keys can also read and restore what the directory held in th
 versions and the trash of the directories above it. This lasts until you withdraw it, or the
 directory leaves its path.
 
+With --team, the groups also get ACLs on the directory, on all in it that they can read, and on all
+that is created there. Withdrawing the grant leaves those ACLs in place.
+
 Examples:
   # Show what two keys would gain
   gabion admin key grant ann,ci /teams/a --write
@@ -132,6 +135,9 @@ pub(crate) struct KeyGrant {
     /// Also allow reading the directory's past in snapshots and versions that belong to a parent
     #[arg(long)]
     pub(crate) history: bool,
+    /// Also let the members of these groups change each other's files
+    #[arg(long, conflicts_with = "read")]
+    pub(crate) team: bool,
     #[command(flatten)]
     pub(crate) applying: Applying,
 }
