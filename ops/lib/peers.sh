@@ -11,7 +11,7 @@ need_s3_stores() {
 
 # The compiler that checks the console's scripts, and what drives and signs in the browser.
 need_web_packages() {
-  install_once "$1" node axe-core@4.14.2 oidc-provider@9.17.0 playwright-core@1.66.1 typescript@7.1.2
+  install_once "$1" node axe-core@4.14.2 oidc-provider@9.17.0 playwright-core@1.66.1 puppeteer-core@26.4.0 typescript@7.1.2
   export GABION_TEST_WEB_PACKAGES=$1/node/node_modules
   [ -d "$GABION_TEST_WEB_PACKAGES" ]
 }
@@ -25,6 +25,11 @@ need_glewlwyd() {
 need_browser() {
   have chromium || install_packages 'to test the console' chromium chromium chromium chromium chromium ||
     say "note: Chromium is missing; the tests of the console will be skipped"
+}
+
+need_firefox() {
+  have firefox-esr || { have apt-get && install_packages 'to test the console' firefox-esr '' '' '' ''; } ||
+    say "note: Debian's firefox-esr is missing; its test of the console will be skipped"
 }
 
 check_web_scripts() {

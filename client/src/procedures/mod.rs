@@ -45,6 +45,8 @@ mod filter;
 pub mod history;
 pub mod mirror;
 mod outcome;
+#[doc(hidden)]
+pub mod removable;
 pub mod restore;
 pub mod salvage;
 pub mod snapshot;

@@ -1,5 +1,5 @@
 // @ts-check
-// Opens dialogs, tracks the selection, and shows times in the reader's zone. Texts only ever go into `textContent` and `value`.
+// Opens dialogs and previews, tracks the selection, and shows times in the reader's zone. Only the console's own HTML is parsed.
 
 const times = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "short" });
 
@@ -26,9 +26,56 @@ function openDialog(id) {
   const dialog = document.getElementById(id);
   if (!(dialog instanceof HTMLDialogElement)) return;
   dialog.showModal();
+  const picker = dialog.querySelector(".picker");
+  if (picker instanceof HTMLElement) showFolders(picker, picker.dataset.folders ?? "");
   const name = dialog.querySelector("input[name=name]");
   // The extension usually stays.
   if (name instanceof HTMLInputElement) name.setSelectionRange(0, name.value.lastIndexOf(".") > 0 ? name.value.lastIndexOf(".") : name.value.length);
+}
+
+/** The request for the folder that was chosen last. */
+let choosing = new AbortController();
+
+/** Fills `picker` with the folders at `address`. Its dialog can move only while a folder is shown. @param {Element} picker @param {string} address */
+async function showFolders(picker, address) {
+  choosing.abort();
+  const { signal } = (choosing = new AbortController());
+  const confirm = /** @type {HTMLButtonElement} */ (picker.closest("form")?.querySelector("button.primary"));
+  confirm.disabled = true;
+  try {
+    const response = await fetch(address, { headers: { accept: "application/json" }, signal });
+    if (!response.ok) throw new Error((await response.json()).error);
+    picker.replaceChildren(...new DOMParser().parseFromString(await response.text(), "text/html").body.children);
+    picker.querySelector("b")?.focus();
+  } catch (error) {
+    if (signal.aborted) return;
+    const message = picker.querySelector(".error") ?? picker.appendChild(Object.assign(document.createElement("p"), { className: "error", role: "alert" }));
+    message.textContent = error instanceof Error && error.name === "Error" ? error.message : "The console cannot be reached.";
+  }
+  confirm.disabled = !picker.querySelector("input");
+}
+
+/** Shows a preview, or else the note that follows it. @param {Element} preview @param {boolean} works */
+function showPreview(preview, works) {
+  preview.toggleAttribute("hidden", !works);
+  preview.nextElementSibling?.toggleAttribute("hidden", works);
+}
+
+function watchPreviews() {
+  const frame = document.querySelector("iframe");
+  if (frame && navigator.pdfViewerEnabled) {
+    frame.src = frame.dataset.pdf ?? "";
+    showPreview(frame, true);
+  }
+  const media = document.querySelector(".media > *");
+  const check = () => {
+    // A video whose picture cannot be decoded may still load for its sound.
+    const hasFailed = media instanceof HTMLImageElement ? media.complete && media.naturalWidth === 0
+      : media instanceof HTMLMediaElement && (media.error || (media instanceof HTMLVideoElement && media.readyState > 0 && media.videoWidth === 0));
+    if (hasFailed && media?.parentElement) showPreview(media.parentElement, false);
+  };
+  for (const event of ["error", "loadedmetadata"]) media?.addEventListener(event, check);
+  check();
 }
 
 /** @param {HTMLElement} button */
@@ -43,7 +90,10 @@ async function copyLink(button) {
 document.addEventListener("click", (event) => {
   const control = event.target instanceof Element ? event.target.closest("button, a") : null;
   if (!(control instanceof HTMLElement)) return;
-  const { open, close, copy, back } = control.dataset;
+  const { open, close, copy, back, folders } = control.dataset;
+  const picker = control.closest(".picker");
+  // The second half of a double click would land in the next folder.
+  if (picker && folders !== undefined && event.detail < 2) showFolders(picker, folders);
   if (open !== undefined) openDialog(open);
   if (close !== undefined) control.closest("dialog")?.close();
   if (copy !== undefined) copyLink(control);
@@ -67,8 +117,23 @@ document.addEventListener("formdata", (event) => {
   }
 }, true);
 
-document.addEventListener("refreshed", localiseTimes);
+/** When a form was last sent. A second change would fail because of the first, and the browser would show only that failure. */
+let sentAt = -Infinity;
+
+document.addEventListener("submit", (event) => {
+  if (!(event.target instanceof HTMLFormElement) || event.target.getAttribute("method") !== "post") return;
+  // A person who has stopped the page from loading can try again after a while.
+  if (event.timeStamp - sentAt < 30_000) event.preventDefault();
+  else sentAt = event.timeStamp;
+});
+
+// The browser can bring a page back without asking the console, even after a sign-out.
+addEventListener("pageshow", ({ persisted }) => persisted && location.reload());
+
+document.addEventListener("refreshed", () => (localiseTimes(), showSelection()));
 localiseTimes();
 showSelection();
-// A reload should not repeat the notice about the previous action.
-if (location.search.startsWith("?done=")) history.replaceState(null, "", location.pathname);
+watchPreviews();
+// A reload should not repeat the notice about the previous action, nor a request to sign in.
+const shown = new URL(location.href);
+if (["done", "sign-in"].some((name) => shown.searchParams.has(name))) history.replaceState(null, "", location.pathname);

@@ -46,6 +46,7 @@ class Batch {
   total = { files: 0, bytes: 0 };
   done = { files: 0, bytes: 0, skipped: 0 };
   isCancelled = false;
+  /** @type {PromiseWithResolvers<void>} */ cancelled = Promise.withResolvers();
 
   /** @param {Item[]} items */
   add(items) {
@@ -67,6 +68,7 @@ class Batch {
         if (item.file) this.done[(await this.upload(item.path, item.file)) ? "files" : "skipped"]++;
       } catch (error) {
         if (!this.isCancelled) this.fail(item, error instanceof Error ? error.message : String(error));
+        else await this.discard(item);
       }
       if (item.file) this.sent.delete(item.file);
       this.done.bytes += item.file?.size ?? 0;
@@ -74,6 +76,11 @@ class Batch {
     }
     if (--this.workers === 0) await refresh();
     this.show();
+  }
+
+  /** Deletes what is stored of a large file, which reserves its whole length in the quota. @param {Item} item */
+  async discard({ path, file }) {
+    if (file && file.size > RESUMABLE_BYTES) await this.post("prepare", path, { length: file.size, modified: file.lastModified, restart: 1 });
   }
 
   /** @param {Item} item @param {string} why */
@@ -120,7 +127,7 @@ class Batch {
       if (reply.status === 201) return true;
       if (reply.existing !== undefined) {
         if (reply.stored && equal.length === file.size) return true;
-        if (!(await this.mayReplace(path))) return false;
+        if (!(await this.mayReplace(path))) return this.discard({ path, file }).then(() => false);
         query.replace = 1;
       } else {
         // A file that has changed or vanished looks like a failure of the network, until it is read.
@@ -159,7 +166,7 @@ class Batch {
     this.waiting++;
     this.isSignedOut = status === 401;
     this.show();
-    await new Promise((resolve) => setTimeout(resolve, Math.min(10000, 250 * 2 ** attempt)));
+    await Promise.race([this.cancelled.promise, new Promise((resolve) => setTimeout(resolve, Math.min(10000, 250 * 2 ** attempt)))]);
     this.waiting--;
   }
 
@@ -185,7 +192,7 @@ class Batch {
    * @param {string} route @param {string} path @param {Record<string, number | string>} query @param {File} [file] @returns {Promise<Reply>}
    */
   post(route, path, query, file, offset = 0) {
-    if (this.isCancelled) return Promise.resolve({ status: 0 });
+    if (this.isCancelled && !query.restart) return Promise.resolve({ status: 0 });
     const request = new XMLHttpRequest();
     const parameters = Object.entries(query).map((pair) => pair.join("=")).join("&");
     request.open("POST", `/${route}${folder()}/${path.split("/").map(encodeURIComponent).join("/")}?${parameters}`);
@@ -195,7 +202,8 @@ class Batch {
       if (file) this.sent.set(file, offset + loaded);
       this.show();
     };
-    this.requests.add(request);
+    // Any other request runs to its end, so that it cannot begin an upload after that was discarded.
+    if (file) this.requests.add(request);
     return new Promise((resolve) => {
       request.onloadend = () => {
         this.requests.delete(request);
@@ -207,6 +215,7 @@ class Batch {
 
   cancel() {
     this.isCancelled = true;
+    this.cancelled.resolve();
     for (const request of this.requests) request.abort();
   }
 
@@ -217,12 +226,13 @@ class Batch {
     const files = (/** @type {number} */ count) => (count === 1 ? "1 file" : `${count} files`);
     const others = [done.skipped && `${done.skipped} skipped`, this.failed.length && `${this.failed.length} failed`];
     const status = this.workers === 0 ? [`Uploaded ${files(done.files)}`, ...others].filter(Boolean).join(", ")
-      : this.waiting > 0 ? (this.isSignedOut ? "Sign in again in another tab to continue" : "Waiting for the connection…") : `Uploading ${files(total.files)}`;
+      : this.waiting > 0 ? (this.isSignedOut ? "Your session has ended" : "Waiting for the connection…") : `Uploading ${files(total.files)}`;
     // A screen reader announces every change of the status.
     if (element("upload-status").textContent !== status) element("upload-status").textContent = status;
     element("upload-detail").textContent = this.workers ? `${done.files} done · ${size(bytes)} of ${size(total.bytes)}` : "";
     Object.assign(element("upload-progress"), { max: total.bytes || 1, value: bytes, hidden: this.workers === 0 });
     element("upload-cancel").textContent = this.workers ? "Cancel" : "Close";
+    element("upload-sign-in").hidden = !(this.waiting > 0 && this.isSignedOut);
     element("upload-retry").hidden = this.workers > 0 || this.failed.length === 0;
     element("uploads").hidden = false;
   }
@@ -241,11 +251,16 @@ function start(items) {
   batch.add(items);
 }
 
-/** Shows the folder as it is now, and leaves the panel open. */
+/** Shows the folder as it is now. The panel, the selection and an open dialog stay. */
 async function refresh() {
   const response = await fetch(location.href, { redirect: "manual" }).catch(() => undefined);
   if (!response?.ok) return;
   const page = new DOMParser().parseFromString(await response.text(), "text/html");
+  // What a dialog is about to move or delete must not change behind it.
+  const dialog = document.querySelector("dialog[open]");
+  if (dialog) return dialog.addEventListener("close", refresh, { once: true });
+  const selected = new Set([...document.querySelectorAll("input")].filter((box) => box.checked).map((box) => box.dataset.item));
+  for (const box of page.querySelectorAll("input")) box.checked = box.dataset.item !== undefined && selected.has(box.dataset.item);
   for (const selector of ["#listing", ".facts"]) {
     const fresh = page.querySelector(selector);
     if (fresh) document.querySelector(selector)?.replaceWith(fresh);

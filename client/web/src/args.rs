@@ -43,6 +43,9 @@ pub(crate) struct Arguments {
     /// Number of large uploads and downloads that run at the same time; each needs up to 64 MiB
     #[arg(long, value_name = "N", default_value_t = 32, value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) transfers: u16,
+    /// Whom people should ask for access, such as a name and an email address
+    #[arg(long, value_name = "TEXT", default_value = "the administrator of this site")]
+    pub(crate) contact: String,
     /// Print only the addresses
     #[arg(short, long)]
     pub(crate) quiet: bool,

@@ -23,6 +23,8 @@ pub(crate) struct Console {
     /// The scheme, host and port at which browsers reach the console, if the operator has named them.
     pub(crate) origin: Option<String>,
     pub(crate) is_https: bool,
+    /// Whom people should ask for access.
+    pub(crate) contact: String,
     /// Wakes the task that asks the provider about people.
     pub(crate) has_expiring_token: Notify,
     /// For work that must outlive its request.

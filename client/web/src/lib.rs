@@ -15,7 +15,7 @@
 //!
 //! Invariants:
 //! * Only [`files`] uses a person's client, and it follows no symlink.
-//! * Stored bytes are sent as an attachment in a sandbox, or as escaped text.
+//! * Stored bytes are sent as an attachment in a sandbox, as escaped text, or as a PDF for the browser's own viewer.
 //! * Every change needs a POST from the console's own origin.
 //! * An upload appears whole or not at all.
 

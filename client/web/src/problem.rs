@@ -52,6 +52,12 @@ impl Problem {
         )
     }
 
+    /// Puts a sentence first that says what was `done` before the failure.
+    pub(crate) fn after(self, done: Option<String>) -> Self {
+        let message = done.map_or_else(|| self.message.clone(), |done| format!("{done} {}", self.message));
+        Self { message, ..self }
+    }
+
     /// Whether the thing does not exist for this person.
     pub(crate) fn is_absence(&self) -> bool {
         matches!(self.status, StatusCode::NOT_FOUND | StatusCode::FORBIDDEN)

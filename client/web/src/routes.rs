@@ -11,6 +11,7 @@ use percent_encoding::percent_decode_str;
 use serde_json::json;
 
 use crate::console::Console;
+use crate::files::listing::{Column, View};
 use crate::files::upload::RESUMABLE_BYTES;
 use crate::files::{Files, Source};
 use crate::http::request::Request;
@@ -29,7 +30,7 @@ pub(crate) async fn respond(console: Arc<Console>, request: hyper::Request<Incom
         true => response::json(problem.status, &json!({"error": problem.message})),
         false => response::page(
             problem.status,
-            pages::problem(&Frame::new(visitor.as_ref(), &request), &problem),
+            pages::problem(&Frame::new(&console, visitor.as_ref(), &request), &problem),
         ),
     });
     response::protect(&mut response);
@@ -64,7 +65,7 @@ async fn answer(console: &Console, request: &mut Request, visitor: &mut Option<F
         (false, ("signed-out", _)) => {
             return Ok(response::page(
                 StatusCode::OK,
-                pages::signed_out(&Frame::new(None, request)),
+                pages::signed_out(&Frame::new(console, None, request)),
             ));
         }
         (true, ("sign-out", _)) => return console.sign_out(request).await,
@@ -104,6 +105,7 @@ fn source(request: &Request) -> Result<Source> {
     Ok(match (request.optional("version")?, request.optional("trash")?) {
         (Some(id), _) => Source::Version(id),
         (None, Some(ino)) => Source::Trash(Ino(ino)),
+        (None, None) if request.text("last-removal").is_some() => Source::LastRemoval,
         (None, None) => request
             .optional("removed")?
             .map(Ino)
@@ -122,13 +124,13 @@ async fn shared(console: &Console, request: &Request, rest: &str) -> Result<Resp
             .ok_or_else(links::gone),
         false => Ok(response::page(
             StatusCode::OK,
-            pages::links::shared(&Frame::new(None, request), &link, link.found.entry()?),
+            pages::links::shared(&Frame::new(console, None, request), &link, link.found.entry()?),
         )),
     }
 }
 
 async fn show(console: &Console, request: &Request, files: &Files) -> Result<Response> {
-    let frame = &Frame::new(Some(files), request);
+    let frame = &Frame::new(console, Some(files), request);
     let route = match request.route().0 {
         "" => return Ok(response::redirect("/files/")),
         "links" => {
@@ -137,27 +139,38 @@ async fn show(console: &Console, request: &Request, files: &Files) -> Result<Res
                 pages::links::list(frame, &console.links(files).await?, &origin(console, request)),
             ));
         }
-        route @ ("files" | "history" | "download") => route,
+        "restore" => {
+            let path = &request.path()?;
+            let preview = Box::pin(files.preview(path, request.optional("to")?)).await?;
+            return Ok(response::page(
+                StatusCode::OK,
+                pages::confirm::restore(frame, request, path, &preview),
+            ));
+        }
+        route @ ("files" | "folders" | "history" | "download") => route,
         _ => return Err(no_page()),
     };
     let found = &files.find(&request.path()?).await?;
     let page = match (route, source(request)?) {
         ("download", Source::Present) if found.entry()?.entry.is_directory() => return files.download_folder(found),
         ("download", source) => return files.download(request, found, source).await,
-        ("history", _) => pages::history::page(frame, found, &files.history(found).await?),
+        ("history", _) => {
+            let history = Box::pin(files.history_page(found, request.optional("page")?.unwrap_or(0))).await?;
+            pages::history::page(frame, found, &history)
+        }
+        ("folders", _) => {
+            let column = Some(Column::Name);
+            let view = View {
+                column,
+                ..View::of(request)?
+            };
+            let (listing, abilities) = tokio::try_join!(Box::pin(files.list(found, &view)), files.abilities(found))?;
+            pages::folder::picker(&found.path, &listing, abilities)
+        }
         _ if found.entry()?.entry.is_directory() => {
-            let after = request
-                .text("after")
-                .map(str::to_owned)
-                .or_else(|| request.text("from").and_then(name_before));
-            let (folder, abilities) = tokio::try_join!(files.folder(found, after.as_deref()), files.abilities(found))?;
-            pages::folder::page(
-                frame,
-                (&found.path, found.entry()?),
-                &folder,
-                abilities,
-                after.is_some(),
-            )
+            let view = View::of(request)?;
+            let (folder, abilities) = tokio::try_join!(files.folder(found, &view), files.abilities(found))?;
+            pages::folder::page(frame, (&found.path, found.entry()?), (&view, &folder), abilities)
         }
         _ => {
             let (entry, abilities) = (found.entry()?, files.abilities(found).await?);
@@ -169,13 +182,6 @@ async fn show(console: &Console, request: &Request, files: &Files) -> Result<Res
         }
     };
     Ok(response::page(StatusCode::OK, page))
-}
-
-/// Returns a text that sorts just before all names that begin with `prefix`.
-fn name_before(prefix: &str) -> Option<String> {
-    let mut characters = prefix.chars();
-    let last = char::from_u32(u32::from(characters.next_back()?).checked_sub(1)?)?;
-    Some(format!("{}{last}{}", characters.as_str(), char::MAX))
 }
 
 async fn change(console: &Console, request: &Request, files: &Files) -> Result<Response> {
@@ -214,26 +220,34 @@ async fn change(console: &Console, request: &Request, files: &Files) -> Result<R
                 ));
             }
             let to = parent().join(name.trim())?;
-            files.rename(path, &to).await?;
+            files.rename(&[(path.clone(), to.clone())]).await?;
             done(&to, "renamed")
         }
         "move" => {
-            let to = FsPath::parse(&format!("/{}", request.required::<String>("to")?.trim()))?;
-            for from in &chosen {
-                files.rename(from, &to.join(from.name().unwrap_or_default())?).await?;
-            }
+            let to = FsPath::parse(&percent_decode_str(&request.required::<String>("to")?).decode_utf8_lossy())?;
+            let pair = |from: &FsPath| Ok((from.clone(), to.join(from.name().unwrap_or_default())?));
+            files
+                .rename(&chosen.iter().map(pair).collect::<Result<Vec<_>>>()?)
+                .await?;
             done(&to, "moved")
         }
         "delete" => {
-            for path in &chosen {
-                files.remove(path).await?;
+            let entries = files.find_removable(&chosen).await?;
+            if request.text("permanently").is_none() && files.is_permanent(&entries).await? {
+                let page =
+                    pages::confirm::deletion(&Frame::new(console, Some(files), request), request, &chosen, &folder);
+                return Ok(response::page(StatusCode::CONFLICT, page));
             }
+            files.remove(&entries).await?;
             done(&folder, "deleted")
         }
-        "restore" => done(
-            &files.restore(path, source(request)?, request.optional("to")?).await?,
-            "restored",
-        ),
+        "restore" => {
+            let (to, seen) = (request.optional("to")?, request.optional("seen")?);
+            done(
+                &Box::pin(files.restore((path, source(request)?), to, seen)).await?,
+                "restored",
+            )
+        }
         "share" => response::redirect(&format!(
             "/links?done=shared#{}",
             encoded(&console.share(files, path, request.required("days")?).await?)

@@ -64,8 +64,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         Some(origin) => {
             require_signing_in(own.identity.role, &records, &state).await?;
             let provider = Provider::new(&arguments.provider, format!("{origin}{CALLBACK}"))?;
-            if let Err(problem) = provider.check().await {
-                tracing::warn!(error = problem.message, "people cannot sign in yet");
+            if provider.check().await.is_err() {
+                tracing::warn!("people cannot sign in yet");
             }
             (
                 Method::Provider(Box::new(provider)),
@@ -98,6 +98,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         records,
         origin,
         is_https,
+        contact: arguments.contact.clone(),
         has_expiring_token: tokio::sync::Notify::new(),
         this: this.clone(),
     });

@@ -114,6 +114,13 @@ async function openBrowser() {
   return page;
 }
 
+/** Returns functions that find the controls of `page` by their names, and that wait for a text. */
+const controls = (page) => ({
+  link: (name) => page.getByRole("link", { name, exact: true }),
+  button: (name) => page.getByRole("button", { name, exact: true }),
+  shows: (text) => page.getByText(text).first().waitFor(),
+});
+
 /** Checks a screen with axe-core, wide and light as well as narrow and dark. With SCREENSHOTS, it also saves all four looks. */
 async function inspect(page, name) {
   // If the script runs out of time, these lines show whether it was slow or stuck.
@@ -124,7 +131,7 @@ async function inspect(page, name) {
     await page.setViewportSize({ width, height: 720 });
     await page.emulateMedia({ colorScheme });
     if (SCREENSHOTS) await page.screenshot({ path: `${SCREENSHOTS}/${name}-${width}-${colorScheme}.png` });
-    const violations = await page.evaluate(async () => (await axe.run({ preload: false })).violations.map(({ id, nodes }) => [id, nodes[0].html]));
+    const violations = await page.evaluate(async () => (await axe.run({ preload: false, iframes: false })).violations.map(({ id, nodes }) => [id, nodes[0].html]));
     assert.deepEqual(violations, [], `${name}, ${width}, ${colorScheme}`);
     assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), width, `${name} is too wide`);
   }
@@ -138,4 +145,4 @@ function main(test) {
   });
 }
 
-module.exports = { gabion, inspect, issuer, main, openBrowser, origin, put, signIn, startConsole, startWithProvider, visitor };
+module.exports = { controls, gabion, inspect, issuer, main, openBrowser, origin, put, signIn, startConsole, startWithProvider, visitor };

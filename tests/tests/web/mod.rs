@@ -80,6 +80,24 @@ fn a_person_can_do_their_work_and_every_screen_is_accessible() {
 }
 
 #[test]
+fn an_action_does_what_it_says_or_changes_nothing() {
+    run("actions.js");
+}
+
+#[test]
+fn people_find_and_see_their_files_and_a_team_shares_them() {
+    run("finding.js");
+}
+
+#[test]
+fn the_main_paths_work_in_firefox() {
+    match missing(&["firefox-esr"]) {
+        None => run("firefox.js"),
+        Some(_) => skip("web, firefox.js", "needs Debian's firefox-esr"),
+    }
+}
+
+#[test]
 fn sessions_and_links_end_when_they_must() {
     run("sessions.js");
 }

@@ -36,6 +36,8 @@ async function aPersonComesAndGoes(kind) {
     for (provider.failure of [[401, { error: "invalid_client" }], [503, { error: "temporarily_unavailable" }]]) {
       assert.deepEqual(await all(), [503, 503, 503, 503, 503, 503]);
     }
+    provider.failure = [200, "<html>"];
+    assert.match((await signIn("first")).landing.text, /sign-in service is not working right now\. Please try again in a few minutes\.</);
     provider.failure = undefined;
     assert.deepEqual(await all(), [200, 200, 200, 200, 200, 200]);
 

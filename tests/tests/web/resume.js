@@ -54,11 +54,14 @@ main(async () => {
   // What is stored of another file with the same name, length and CRC does not become part of this one.
   const changeButKeepCrc = () => [0x41, 0x06, 0x71, 0xdb, 0x01].forEach((byte, at) => (content[at] ^= byte));
   await gabion("rm", "/large");
-  // The kernel's buffers can hold the whole rest of the file, which must not arrive after the cancellation.
-  const cancel = async (browser) => (await page.getByRole("button", { name: "Cancel" }).last().click(), browser.destroy());
-  faults.push([passed + LENGTH / 2, cancel]);
+  // The kernel's buffers can hold the whole rest of the file, which must not arrive after the page has gone.
+  const left = Promise.withResolvers();
+  page.once("dialog", (dialog) => dialog.accept());
+  faults.push([passed + (LENGTH * 3) / 4, async (browser) => (await page.goto("about:blank"), browser.destroy(), left.resolve())]);
+  const folder = page.url();
   await page.locator("#pick-files").setInputFiles("large");
-  await page.getByText("Uploaded 0 files").waitFor();
+  await left.promise;
+  await page.goto(folder);
   changeButKeepCrc();
   fs.writeFileSync("large", content);
   await page.locator("#pick-files").setInputFiles("large");

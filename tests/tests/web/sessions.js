@@ -18,6 +18,9 @@ main(async () => {
   await put("/lab/a", "content");
   const grant = () => gabion("admin", "key", "grant", "web/group:lab", "/lab", "--write", "--apply");
   await grant();
+  // The refusal comes before the console accepts a connection.
+  const exposed = gabion("serve", "web", "--listen", "0.0.0.0:0", "--url", origin, "--issuer", origin);
+  await assert.rejects(exposed, /--allow-http/);
   const keyCookie = await withoutProvider();
 
   const people = { ann: ["lab"], bob: ["lab"], eve: ["guests"], root: ["lab"], "group:lab": [] };

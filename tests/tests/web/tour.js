@@ -3,7 +3,7 @@
 const assert = require("node:assert/strict");
 const { execFileSync } = require("node:child_process");
 const fs = require("node:fs");
-const { gabion, inspect, main, openBrowser, origin, put, startWithProvider } = require("./harness.js");
+const { controls, gabion, inspect, main, openBrowser, origin, put, startWithProvider } = require("./harness.js");
 
 const HOSTILE = `<img src=x onerror=alert(1)>"'&#?%41\u202e.html`;
 const LONG = `${"A very long name of a report ".repeat(4)}${"x".repeat(100)}.txt`;
@@ -24,9 +24,7 @@ main(async () => {
 
   const page = await openBrowser();
   page.on("dialog", (dialog) => assert.fail(`a script has run: ${dialog.message()}`));
-  const link = (name) => page.getByRole("link", { name, exact: true });
-  const button = (name) => page.getByRole("button", { name, exact: true });
-  const shows = (text) => page.getByText(text).first().waitFor();
+  const { button, link, shows } = controls(page);
   const downloaded = async (control) => (await Promise.all([page.waitForEvent("download"), control.click()]))[0];
 
   await page.goto(`${origin}/files/lab/Empty`);
@@ -141,7 +139,11 @@ main(async () => {
   await shows("The folder was created.");
   await tabTo(page.getByLabel("Select Logo.svg"));
   await page.keyboard.press("Space");
-  await type(button("Move"), "/lab/Sorted");
+  for (const name of ["Move", "Sorted", "Move here"]) {
+    if (name === "Move here") await shows("There are no folders here.");
+    await tabTo(button(name));
+    await page.keyboard.press("Enter");
+  }
   await shows("The move is complete.");
   await button("More").click();
   await inspect(page, "menu");

@@ -7,11 +7,17 @@ use gabion_protocol::permissions::{Account, Permissions, READ, SEARCH, WRITE};
 use super::comparison::{Comparison, Origin, above, links, rebase};
 use super::narrowing::imposed;
 use super::{Act, Step, room};
+use crate::procedures::removable;
 use crate::{Error, ErrorCode, FsPath, Ino, Metadata, Right, SnapshotInfo};
 
 pub(super) async fn run(of: &Comparison<'_>, steps: &[Step]) -> Result<(), Error> {
     if let Some(account) = &of.options.account {
         check_account(of, steps, account)?;
+        for step in steps.iter().filter(|step| matches!(step.act, Act::Remove | Act::Copy)) {
+            if let Some(present) = &step.present {
+                Box::pin(removable::check(&of.client, &step.path, present, account)).await?;
+            }
+        }
     }
     check_rights(of, steps)?;
     let is_nested = |step: &&Step| {
@@ -151,7 +157,9 @@ fn check_account(of: &Comparison<'_>, steps: &[Step], account: &Account) -> Resu
             continue;
         };
         let is_allowed = match of.pairs[&step.path].present.as_ref().filter(|_| step.act != Act::Move) {
-            Some(present) if present.entry.is_directory() && present.entry.children > 0 => false,
+            Some(present) if present.entry.children > 0 && step.act == Act::Make && present.entry.is_directory() => {
+                false
+            }
             Some(present) if present.entry.is_file() && step.entry().is_some_and(|entry| entry.is_file()) => {
                 let sides = step.wanted.as_deref().zip(imposed(of.options, present));
                 Permissions::of(present).allows(account, READ | WRITE)

@@ -130,7 +130,7 @@ impl Restore {
     /// Returns whether a step replaces, removes, renames or changes an entry that exists. The trash or versions can undo that.
     #[must_use]
     pub fn changes_present(&self) -> bool {
-        self.steps().any(|step| step.present.is_some())
+        self.steps().any(Step::replaces)
     }
 
     /// Returns the entries that will not come back, because their paths are taken.

@@ -79,6 +79,12 @@ impl Step {
         self.wanted.as_ref().or(self.present.as_ref()).map(|found| &found.entry)
     }
 
+    /// Returns whether the step replaces, removes, renames or changes an entry that exists.
+    #[must_use]
+    pub fn replaces(&self) -> bool {
+        self.present.is_some()
+    }
+
     /// Returns whether the step brings back a directory together with its entries.
     #[must_use]
     pub fn brings_tree(&self) -> bool {

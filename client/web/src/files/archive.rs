@@ -1,5 +1,6 @@
 //! Sends a folder as a ZIP archive, while it is being read. A text file in it names what had to be left out.
 
+use std::collections::HashSet;
 use std::io::{self, Write};
 use std::sync::Arc;
 
@@ -14,7 +15,7 @@ use tokio_util::task::AbortOnDropHandle;
 use zip::write::{FullFileOptions, SimpleFileOptions, StreamWriter};
 use zip::{CompressionMethod, DateTime, ZipWriter};
 
-use super::{Files, Found, filter, is_regular};
+use super::{Files, Found, filter, handle_below, is_regular};
 use crate::http::response::{self, Response};
 use crate::problem::{Problem, Result, if_present};
 
@@ -46,6 +47,8 @@ struct Archive {
     pending: Pending,
     sender: mpsc::Sender<io::Result<Bytes>>,
     omissions: String,
+    /// The paths that were made up for entries whose own names are unsafe.
+    substitutes: HashSet<String>,
 }
 
 /// A directory that is still to be added.
@@ -158,8 +161,15 @@ impl Files {
             pending,
             sender,
             omissions: String::new(),
+            substitutes: HashSet::new(),
         };
         archive.zip.add_directory(&top.name, top_options)?;
+        let is_taken = top.name.eq_ignore_ascii_case(OMISSIONS_NAME);
+        let omissions_name = if is_taken {
+            format!("(2) {OMISSIONS_NAME}")
+        } else {
+            OMISSIONS_NAME.to_owned()
+        };
         let (mut waiting, mut entries, mut names_bytes) = (vec![top], 0, 0);
         while let Some(Directory {
             handle: (base, path),
@@ -196,11 +206,12 @@ impl Files {
             }
             let mut files = Vec::new();
             for found in page.entries {
-                let name = format!("{name}/{}", harmless(&found.entry.name));
-                let handle = match path.is_in_snapshot() {
-                    true => (base, path.join(&found.entry.name).map_err(io::Error::other)?),
-                    false => (found.entry.ino, FsPath::root()),
-                };
+                let folder = (base, path.clone());
+                let name = self.name_in(&mut archive, (&folder, &name), &found.entry.name).await;
+                let (name, handle) = (
+                    name.map_err(failure)?,
+                    handle_below(&folder, &found.entry).map_err(failure)?,
+                );
                 if is_regular(&found) {
                     files.push(async move { (name, self.read_ahead(handle).await) });
                 } else if !found.entry.is_directory() {
@@ -230,10 +241,11 @@ impl Files {
             pending,
             sender,
             omissions,
+            ..
         } = archive;
         if !omissions.is_empty() {
             zip.start_file(
-                OMISSIONS_NAME,
+                omissions_name,
                 SimpleFileOptions::default().compression_method(CompressionMethod::Stored),
             )?;
             zip.write_all(omissions.as_bytes())?;
@@ -244,6 +256,31 @@ impl Files {
             .send(Ok(rest.into()))
             .await
             .map_err(|_| io::ErrorKind::BrokenPipe.into())
+    }
+
+    /// Returns the path in `archive` of the entry `name`, given the handle of its folder and the path of that in the archive.
+    async fn name_in(
+        &self,
+        archive: &mut Archive,
+        ((base, path), above): (&(Ino, FsPath), &str),
+        name: &str,
+    ) -> Result<String> {
+        let safe = harmless(name);
+        let (mut candidate, mut number) = (safe.clone(), 1);
+        if safe == name {
+            return Ok(format!("{above}/{name}"));
+        }
+        loop {
+            let is_free = match path.join(&candidate) {
+                Ok(sibling) => if_present(self.at(*base).stat(&sibling, filter()).await)?.is_none(),
+                Err(_) => true,
+            };
+            if is_free && archive.substitutes.insert(format!("{above}/{candidate}")) {
+                return Ok(format!("{above}/{candidate}"));
+            }
+            number += 1;
+            candidate = format!("({number}) {safe}");
+        }
     }
 
     /// Opens a file, and reads it if it is small.

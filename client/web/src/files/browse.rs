@@ -1,14 +1,14 @@
-//! Reads one page of a folder, and the beginning of a text.
+//! Reads what the page of a folder or a file shows.
 
 use encoding_rs::{UTF_8, WINDOWS_1252};
 use futures_util::{StreamExt as _, stream};
 use gabion_client::{FsPath, Metadata, QuotaUse, Right};
 use gabion_protocol::permissions::{Permissions, READ, SEARCH, WRITE};
 
-use super::{Files, Found, Source, filter, is_regular};
+use super::listing::{Column, View};
+use super::{Files, Found, Source, is_regular};
 use crate::problem::{Result, if_present};
 
-const PAGE_LENGTH: u32 = 100;
 const QUOTAS_AT_ONCE: usize = 32;
 /// The longest preview of a text.
 pub(crate) const TEXT_BYTES_MAX: u64 = 128 << 10;
@@ -23,36 +23,33 @@ pub(crate) struct Row {
 
 pub(crate) struct Folder {
     pub(crate) rows: Vec<Row>,
-    /// The name after which the next page begins.
-    pub(crate) next: Option<String>,
+    /// What the rows are sorted by.
+    pub(crate) column: Option<Column>,
+    pub(crate) next: Option<View>,
     /// The quota with the least room among those that apply.
     pub(crate) quota: Option<QuotaUse>,
 }
 
 /// What a person can do with an entry. The pages offer only this.
 #[derive(Debug, Clone, Copy)]
+#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Abilities {
     pub(crate) read: bool,
     /// Add to a folder, or replace a file.
     pub(crate) write: bool,
+    /// Whether their grants allow that, whatever its permissions say.
+    pub(crate) is_granted: bool,
     /// Rename or delete it.
     pub(crate) remove: bool,
     pub(crate) share: bool,
 }
 
 impl Files {
-    /// Returns the page of the directory `found` that follows the name `after`.
-    pub(crate) async fn folder(&self, found: &Found, after: Option<&str>) -> Result<Folder> {
-        self.require((&found.path, found.entry()?), READ | SEARCH, "list it")?;
-        let (base, rest) = found.handle()?;
-        let page = self.at(base).list(&rest, after, PAGE_LENGTH, filter()).await?;
-        let next = page.continuation();
-        let is_live = !found.path.is_in_snapshot();
-        let rows = page
-            .entries
-            .into_iter()
-            .filter_map(|entry| Some((found.path.join(&entry.entry.name).ok()?, entry)));
-        let rows = stream::iter(Vec::from_iter(rows)).map(|(path, found)| async move {
+    /// Returns the page of the directory `found` that `view` selects.
+    pub(crate) async fn folder(&self, found: &Found, view: &View) -> Result<Folder> {
+        let listing = Box::pin(self.list(found, view)).await?;
+        let ((base, rest), is_live) = (found.handle()?, !found.path.is_in_snapshot());
+        let rows = stream::iter(listing.entries).map(|(path, found)| async move {
             let is_readable = self.may(
                 &found,
                 if found.entry.is_directory() {
@@ -77,11 +74,7 @@ impl Files {
                 limit,
             }
         });
-        let mut rows: Vec<Row> = rows.buffered(QUOTAS_AT_ONCE).collect().await;
-        // Several pages can only be in the order of the masters.
-        if after.is_none() && next.is_none() {
-            rows.sort_by_cached_key(|row| (!row.found.entry.is_directory(), row.found.entry.name.to_lowercase()));
-        }
+        let rows = rows.buffered(QUOTAS_AT_ONCE).collect().await;
         let report = if is_live {
             if_present(self.at(base).quota(&rest).await)?
         } else {
@@ -93,7 +86,12 @@ impl Files {
         let quota = quotas
             .filter(|quota| quota.limits.bytes.is_some())
             .min_by_key(QuotaUse::bytes_left);
-        Ok(Folder { rows, next, quota })
+        Ok(Folder {
+            rows,
+            column: listing.column,
+            next: listing.next,
+            quota,
+        })
     }
 
     pub(crate) async fn abilities(&self, found: &Found) -> Result<Abilities> {
@@ -107,6 +105,7 @@ impl Files {
         Ok(Abilities {
             read,
             write: is_writable && self.may(entry, WRITE | search),
+            is_granted: is_writable,
             remove: is_live && rights.allows_name(path) && self.require_removable(found).is_ok(),
             share: is_writable
                 && is_regular(entry)

@@ -1,69 +1,34 @@
-//! Creates folders, and moves, deletes and restores entries.
+//! Creates folders, and moves and deletes entries.
+//!
+//! A change of several entries checks all of them first. If it fails nevertheless, the problem names those that were changed.
 
 use gabion_client::objects::edit_together;
-use gabion_client::procedures::Control;
-use gabion_client::procedures::restore::{self, Choice, Removals};
-use gabion_client::{ChangeOptions, DirOptions, FsPath, Metadata, Precondition, Requirement, TrashRef};
-use gabion_protocol::limits::{COPY_EXTENTS_MAX, LIST_PAGE_MAX};
+use gabion_client::procedures::removable;
+use gabion_client::{ChangeOptions, DirOptions, FsPath, Metadata, Precondition, Requirement};
+use gabion_protocol::limits::COPY_EXTENTS_MAX;
 use gabion_protocol::messages::master::EditAction;
-use gabion_protocol::permissions::{Permissions, READ, SEARCH, WRITE};
+use gabion_protocol::permissions::{Permissions, SEARCH, WRITE};
 use hyper::StatusCode;
 
-use super::{Files, Found, Source, beginning, filter, is_regular, present_path};
+use super::{Files, Found, beginning, is_regular};
 use crate::problem::{Problem, Result};
 use crate::records::random_token;
 
-/// The most entries of a folder that one request deletes. The permissions of each are checked first.
-const TREE_ENTRIES_MAX: u64 = 200_000;
+/// Returns the sentence for a refusal of several `chosen` entries.
+fn nothing(verb: &str, chosen: usize) -> Option<String> {
+    (chosen > 1).then(|| format!("Nothing was {verb}."))
+}
+
+/// Returns a sentence about the entries that were `changed` before a failure, unless the failure says it all.
+fn report<'a>(verb: &str, changed: impl Iterator<Item = &'a Found>, chosen: usize) -> Option<String> {
+    let names = Vec::from_iter(changed.filter_map(|found| found.path.name()));
+    (chosen > 1).then(|| match names.is_empty() {
+        true => "The first item has failed, and the others were left alone.".to_owned(),
+        false => format!("Only these items were {verb}: {}.", names.join(", ")),
+    })
+}
 
 impl Files {
-    /// Restores the state `source` of `path`, or the state in a snapshot to which `path` leads. It goes `to` another path if the
-    /// entry has been renamed since. Returns where it is now.
-    pub(crate) async fn restore(&self, path: &FsPath, source: Source, to: Option<FsPath>) -> Result<FsPath> {
-        let (old, (present, snapshot), path) = (self.find(path).await?, present_path(path), path.clone());
-        let target = self.find(to.as_ref().unwrap_or(&present)).await?;
-        let state = Box::pin(self.earlier(&old, source)).await?;
-        // A restore takes an entry out of the trash, so nobody may choose just any place for it.
-        if to.is_some() {
-            let history = Box::pin(self.history(&target)).await?;
-            let mut own = history
-                .states
-                .iter()
-                .filter(|own| own.metadata.entry.ino == state.entry.ino);
-            if !own.any(|own| history.present_path(own) == target.path) {
-                return Err(Problem::changed(&target.path));
-            }
-        }
-        let source = match (source, snapshot) {
-            (Source::Present, Some(name)) => restore::Source::Snapshot {
-                path,
-                name: name.to_owned(),
-            },
-            (Source::Version(id), None) => restore::Source::Version { path, id: Some(id) },
-            (Source::Trash(ino), None) if state.entry.is_directory() => restore::Source::Removals {
-                path,
-                which: Removals::With(ino),
-            },
-            (Source::Trash(ino), None) => restore::Source::Trash(TrashRef::Ino(ino)),
-            (Source::Removed(ino), None) => restore::Source::Trash(TrashRef::Through { path, ino }),
-            _ => return Err(Problem::invalid("The request does not say what to restore.")),
-        };
-        let replaces = target.entry().is_ok_and(is_regular)
-            && matches!(source, restore::Source::Trash(_) | restore::Source::Version { .. });
-        let options = restore::Options::default()
-            .to(to)
-            .parents(true)
-            .force(replaces)
-            .permissions(Choice::KeepOwner);
-        let (options, control) = (
-            options.account(self.user.as_ref().map(|user| user.account.clone())),
-            Control::new(),
-        );
-        let plan = restore::plan(&self.client, &source, &options, &control).await?;
-        Box::pin(plan.apply(&control)).await?.outcome.into_result()?;
-        Ok(target.path)
-    }
-
     /// Fails unless the person may write a file at `target`. Returns the conditions that make sure that it is still the same place.
     pub(super) fn replacement(&self, target: &Found) -> Result<ChangeOptions> {
         let mut change = ChangeOptions::from(match target.entry() {
@@ -122,14 +87,33 @@ impl Files {
         Ok(())
     }
 
-    /// Gives the entry at `from` the free path `to`.
-    pub(crate) async fn rename(&self, from: &FsPath, to: &FsPath) -> Result<()> {
+    /// Gives the entry at the first path of each pair the second one, which must be free.
+    pub(crate) async fn rename(&self, pairs: &[(FsPath, FsPath)]) -> Result<()> {
+        let mut moves = Vec::new();
+        for (from, to) in pairs {
+            let checked = self.require_movable(from, to).await;
+            moves.extend(checked.map_err(|problem| problem.after(nothing("moved", pairs.len())))?);
+        }
+        for (done, (source, target)) in moves.iter().enumerate() {
+            let ((old_parent, old_name), (new_parent, new_name)) = (source.parent()?, target.parent()?);
+            let mut same = ChangeOptions::default();
+            same.requirements.push(Requirement::Inode(source.entry()?.entry.ino));
+            let names = self.at(old_parent.entry.ino);
+            if let Err(error) = names.move_to(&old_name, new_parent.entry.ino, &new_name, same).await {
+                let moved = moves[..done].iter().map(|(source, _)| source);
+                return Err(Problem::from(error).after(report("moved", moved, moves.len())));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns both ends of a move, or `None` if they are the same.
+    async fn require_movable(&self, from: &FsPath, to: &FsPath) -> Result<Option<(Found, Found)>> {
         let (source, target) = (self.find(from).await?, self.find(to).await?);
-        let ((old_parent, old_name), (new_parent, new_name)) =
-            (self.require_removable(&source)?, self.require_creatable(&target)?);
+        let ((old_parent, _), (new_parent, _)) = (self.require_removable(&source)?, self.require_creatable(&target)?);
         let entry = source.entry()?;
         if target.entry().is_ok() {
-            return if from == to { Ok(()) } else { Err(taken(to)) };
+            return if from == to { Ok(None) } else { Err(taken(to)) };
         }
         if from.holds(to) {
             return Err(Problem::invalid(format!("{from} cannot be moved into itself.")));
@@ -137,76 +121,75 @@ impl Files {
         if entry.entry.is_directory() && old_parent.entry.ino != new_parent.entry.ino {
             self.require((from, entry), WRITE, "move it")?;
         }
-        let mut same = ChangeOptions::default();
-        same.requirements.push(Requirement::Inode(entry.entry.ino));
-        self.at(old_parent.entry.ino)
-            .move_to(&old_name, new_parent.entry.ino, &new_name, same)
-            .await?;
-        Ok(())
+        Ok(Some((source, target)))
     }
 
-    /// Moves the entry at `path` to the trash, if `rm -r` could remove all of it.
-    pub(crate) async fn remove(&self, path: &FsPath) -> Result<()> {
-        let found = self.find(path).await?;
-        let ((parent, name), entry) = (self.require_removable(&found)?, found.entry()?);
-        if entry.entry.is_directory() {
-            self.require_all_removable(path, entry).await?;
-            // That check can take seconds, and a tree is removed by its path.
-            if self.find(path).await?.entry()?.entry.ino != entry.entry.ino {
-                return Err(Problem::changed(path));
-            }
-            self.client.move_all_to_trash(path).await?;
-        } else {
-            self.at(parent.entry.ino)
-                .move_to_trash(&name, Precondition::Inode(entry.entry.ino).into())
-                .await?;
+    /// Returns the entries at `paths`, if `rm -r` could remove all of them.
+    pub(crate) async fn find_removable(&self, paths: &[FsPath]) -> Result<Vec<Found>> {
+        let mut all = Vec::new();
+        for path in paths {
+            let checking = async {
+                let found = self.find(path).await?;
+                self.require_removable(&found)?;
+                if let Some(user) = &self.user {
+                    Box::pin(removable::check(&self.client, path, found.entry()?, &user.account)).await?;
+                }
+                Ok(found)
+            };
+            let checked: Result<Found> = checking.await;
+            all.push(checked.map_err(|problem| problem.after(nothing("deleted", paths.len())))?);
+        }
+        Ok(all)
+    }
+
+    /// Returns whether neither the trash nor versions would keep one of the `entries`.
+    pub(crate) async fn is_permanent<'a>(&self, entries: impl IntoIterator<Item = &'a Found>) -> Result<bool> {
+        let needs_trash = !entries.into_iter().all(Found::becomes_version);
+        Ok(needs_trash && self.client.trash_summary().await?.keep_ms == 0)
+    }
+
+    /// Moves what [`Self::find_removable`] has returned to the trash.
+    pub(crate) async fn remove(&self, all: &[Found]) -> Result<()> {
+        for (done, found) in all.iter().enumerate() {
+            let removed = Box::pin(self.remove_one(found)).await;
+            removed.map_err(|problem| problem.after(report("deleted", all[..done].iter(), all.len())))?;
         }
         Ok(())
     }
 
-    async fn require_all_removable(&self, path: &FsPath, top: &Metadata) -> Result<()> {
-        if self.user.is_none() {
+    async fn remove_one(&self, found: &Found) -> Result<()> {
+        let (path, (parent, name), entry) = (&found.path, found.parent()?, &found.entry()?.entry);
+        if !entry.is_directory() {
+            let names = self.at(parent.entry.ino);
+            return Ok(names
+                .move_to_trash(&name, Precondition::Inode(entry.ino).into())
+                .await?);
+        }
+        // The checks can take seconds, and a tree is removed by its path.
+        let now = async || Ok::<_, Problem>(self.find(path).await?.entry()?.entry.clone());
+        let before = now().await?;
+        if before.ino != entry.ino {
+            return Err(Problem::changed(path));
+        }
+        let Err(error) = self.client.move_all_to_trash(path).await else {
             return Ok(());
-        }
-        if top.entry.children > TREE_ENTRIES_MAX {
-            return Err(Problem::invalid(format!(
-                "{path} has more than {TREE_ENTRIES_MAX} entries. Delete it in parts, or in a mount."
-            )));
-        }
-        let mut waiting = vec![(path.clone(), top.clone(), None::<String>)];
-        while let Some((path, directory, after)) = waiting.pop() {
-            let page = self
-                .at(directory.entry.ino)
-                .list(&FsPath::root(), after.as_deref(), LIST_PAGE_MAX as u32, filter())
-                .await?;
-            if !page
-                .entries
-                .iter()
-                .all(|entry| self.may(&directory, READ) && self.may_remove(&directory, entry))
-            {
-                return Err(Problem::denied("delete what is in it", &path));
-            }
-            if let Some(after) = page.continuation() {
-                waiting.push((path.clone(), directory, Some(after)));
-            }
-            for below in page
-                .entries
-                .into_iter()
-                .filter(|below| below.entry.is_directory() && below.entry.children > 0)
-            {
-                waiting.push((path.join(&below.entry.name)?, below, None));
-            }
-        }
-        Ok(())
+        };
+        // Versioned files are removed one by one.
+        let is_whole = now().await.is_ok_and(|after| after.children >= before.children);
+        let part = format!("A part of {path} may have been deleted. Its history lists that part.");
+        Err(Problem::from(error).after((!is_whole).then_some(part)))
     }
 
-    /// Puts a copy of the file `found` into the trash before it is replaced, unless it will become an old version.
+    /// Puts a copy of the file `found` into the trash before it is replaced, unless it will become an old version. The masters do
+    /// that themselves once the upgrade is finished.
     ///
     /// The trash takes a copy when one of several names is removed. All three steps are one command, so the file never disappears.
     pub(super) async fn keep_in_trash(&self, found: &Found) -> Result<()> {
-        let (Ok(entry), Some((directory, _)), false) =
-            (found.entry(), found.path.parent_and_name(), found.becomes_version())
-        else {
+        let (Ok(entry), Some((directory, _)), false) = (
+            found.entry(),
+            found.path.parent_and_name(),
+            self.client.is_upgraded() || found.becomes_version(),
+        ) else {
             return Ok(());
         };
         let cannot_keep = |why: &str| {

@@ -34,6 +34,11 @@ pub(crate) fn media_type(name: &str) -> Option<&'static str> {
     })
 }
 
+pub(crate) fn is_pdf(name: &str) -> bool {
+    name.rsplit_once('.')
+        .is_some_and(|(_, extension)| extension.eq_ignore_ascii_case("pdf"))
+}
+
 /// Returns the bytes of a file of `length` that a `Range` header selects. `None` means all, as for several ranges.
 fn range(header: &str, length: u64) -> Option<Range<u64>> {
     let (first, last) = header.trim().strip_prefix("bytes=")?.split_once('-')?;
@@ -54,7 +59,7 @@ impl Files {
                 Box::pin(self.at(base).open(&rest, filter())).await?
             }
             Source::Version(id) => Box::pin(self.at(Ino::ROOT).open_version(&found.path, id, filter())).await?,
-            Source::Trash(_) | Source::Removed(_) => {
+            Source::Trash(_) | Source::Removed(_) | Source::LastRemoval => {
                 let ino = self.earlier(found, source).await?.entry.ino;
                 Box::pin(self.at(ino).open(&FsPath::root(), filter())).await?
             }
@@ -71,7 +76,15 @@ impl Files {
 
     pub(crate) async fn download(&self, request: &Request, found: &Found, source: Source) -> Result<Response> {
         let (reader, opened) = self.open(found, source).await?;
-        Ok(self.send(request, found, reader, &opened, None))
+        let mut response = self.send(request, found, reader, &opened, None);
+        if let Some(name) = found
+            .path
+            .name()
+            .filter(|name| is_pdf(name) && request.text("view").is_some())
+        {
+            response::show_as_pdf(&mut response, name);
+        }
+        Ok(response)
     }
 
     /// Sends the file of a link, unless its content has changed since it was `found`.

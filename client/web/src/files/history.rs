@@ -1,15 +1,17 @@
 //! Finds the earlier states of a file or folder that a person may read. A file in a snapshot has a path of its own.
 
-use gabion_client::procedures::history::{self, History};
+use std::collections::{BTreeMap, BTreeSet};
+
+use gabion_client::procedures::history::{self, EarlierState, History, HistoryEvent, Store};
 use gabion_client::versions::VersionId;
 use gabion_client::{FsPath, Ino, Metadata, TrashRef};
 use gabion_protocol::permissions::{READ, SEARCH};
 
-use super::{Files, Found, filter};
-use crate::problem::{Problem, Result};
+use super::listing::PAGE_LENGTH;
+use super::{Files, Found, beginning, filter};
+use crate::problem::{Problem, Result, if_present};
 
-/// The most states that a page shows, and the most that are searched for them.
-const SHOWN_MAX: usize = 300;
+/// The most states that are searched.
 const EXAMINED_MAX: usize = 20_000;
 
 /// Which state of a path is meant.
@@ -20,17 +22,79 @@ pub(crate) enum Source {
     Trash(Ino),
     /// What went to the trash inside the folder with this number.
     Removed(Ino),
+    /// All that the last deletion has removed at or below the path.
+    LastRemoval,
+}
+
+/// One line of a history.
+pub(crate) struct Line {
+    pub(crate) state: EarlierState,
+    /// The path that the state would have now.
+    pub(crate) present: FsPath,
+    /// The folder that is gone, if the line stands for all that was deleted in it.
+    pub(crate) folder: Option<FsPath>,
+}
+
+pub(crate) struct HistoryPage {
+    pub(crate) lines: Vec<Line>,
+    /// The first page has the number 0.
+    pub(crate) number: usize,
+    pub(crate) has_more: bool,
+    /// Whether the search has ended before the history.
+    pub(crate) is_cut: bool,
 }
 
 impl Files {
+    /// Returns a page of the history of `found`. What was deleted in a folder that is gone takes a single line.
+    pub(crate) async fn history_page(&self, found: &Found, number: usize) -> Result<HistoryPage> {
+        let mut history = self.history(found).await?;
+        let (start, mut lines) = (number.saturating_mul(PAGE_LENGTH), Vec::new());
+        let (mut depths, mut listed) = (BTreeMap::new(), BTreeSet::new());
+        for state in std::mem::take(&mut history.states) {
+            if lines.len() > start.saturating_add(PAGE_LENGTH) {
+                break;
+            }
+            let (present, mut folder) = (history.present_path(&state), None);
+            let is_deleted = state.event == HistoryEvent::Removed && present == state.path;
+            if let Some((parent, _)) = present
+                .parent_and_name()
+                .filter(|_| is_deleted && state.below.len() > 1)
+            {
+                // The depth of the first name that does not exist. It is the depth of the parent's entries if all do.
+                if !depths.contains_key(&parent) {
+                    let way = if_present(self.find(&parent).await)?;
+                    depths.insert(parent.clone(), way.map_or(usize::MAX, |way| way.chain.len()));
+                }
+                let depth = depths[&parent].max(found.path.names().count() + 1);
+                folder = (depth <= parent.names().count()).then(|| beginning(&parent, depth));
+            }
+            if is_deleted
+                && state.metadata.entry.is_directory()
+                && folder.is_none()
+                && !matches!(state.store, Store::Version(_))
+            {
+                listed.insert(present.clone());
+            }
+            if folder.clone().is_none_or(|folder| listed.insert(folder)) {
+                lines.push(Line { state, present, folder });
+            }
+        }
+        Ok(HistoryPage {
+            has_more: lines.len() > start.saturating_add(PAGE_LENGTH),
+            lines: lines.into_iter().skip(start).take(PAGE_LENGTH).collect(),
+            number,
+            is_cut: history.is_cut,
+        })
+    }
+
     /// Returns the history of the path of `found`, where nothing need be now.
-    pub(crate) async fn history(&self, found: &Found) -> Result<History> {
+    pub(super) async fn history(&self, found: &Found) -> Result<History> {
         if let Some(folder) = found.entry().ok().filter(|folder| folder.entry.is_directory()) {
             self.require((&found.path, folder), READ | SEARCH, "list it")?;
         }
         let options = history::Options {
             reader: self.user.as_ref().map(|user| user.account.clone()),
-            limit: SHOWN_MAX,
+            limit: EXAMINED_MAX,
             examined_max: EXAMINED_MAX,
         };
         match Box::pin(history::list(&self.client, &found.path, &options)).await {
@@ -57,6 +121,7 @@ impl Files {
                     .await?
                     .1
             }
+            Source::LastRemoval => return Err(Problem::not_found(&found.path)),
             Source::Trash(ino) => in_trash(TrashRef::Ino(ino)).await?,
             Source::Removed(ino) => {
                 let path = found.path.clone();

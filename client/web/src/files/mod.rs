@@ -5,16 +5,18 @@
 
 pub(crate) mod archive;
 pub(crate) mod browse;
-mod changes;
+pub(crate) mod changes;
 pub(crate) mod download;
 pub(crate) mod history;
+pub(crate) mod listing;
+pub(crate) mod restore;
 mod share;
 pub(crate) mod upload;
 
 use std::sync::Arc;
 
 use gabion_client::versions::VersionId;
-use gabion_client::{At, AttributeChange, AttributeFilter, ChangeOptions, Client, FsPath, Ino, Metadata};
+use gabion_client::{At, AttributeChange, AttributeFilter, ChangeOptions, Client, Entry, FsPath, Ino, Metadata};
 use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
 use gabion_protocol::messages::master::{Computed, VERSIONS_DIRECTORY};
 use gabion_protocol::permissions::{ACL_ATTRIBUTES, Account, Permissions, READ, SEARCH, WINDOWS_ACL};
@@ -128,6 +130,14 @@ impl Found {
             .find_map(Metadata::versioning)
             .is_some_and(|settings| !(settings.is_suspended && is_null))
     }
+}
+
+/// Returns the [handle](Found::handle) of an `entry` in the directory that has the handle `(base, path)`.
+fn handle_below((base, path): &(Ino, FsPath), entry: &Entry) -> Result<(Ino, FsPath)> {
+    Ok(match path.is_in_snapshot() {
+        true => (*base, path.join(&entry.name)?),
+        false => (entry.ino, FsPath::root()),
+    })
 }
 
 /// Returns the filter for all that the checks and the pages need.

@@ -65,7 +65,8 @@ impl Files {
     pub(crate) async fn prepare_upload(&self, request: &Request) -> Result<Response> {
         let (upload, from) = (Upload::of(request)?, request.optional("from")?.unwrap_or(0));
         let target = self.find(&upload.path).await?;
-        if let Some(length) = upload.obstacle(&target) {
+        let restarts = request.text("restart").is_some();
+        if let Some(length) = upload.obstacle(&target).filter(|_| !restarts) {
             if length != upload.length || !self.may(target.entry()?, gabion_protocol::permissions::READ) {
                 return Ok(conflict(length, None));
             }
@@ -76,7 +77,7 @@ impl Files {
         self.replacement(&target)?;
         let (mut writer, offset) = self.resume(&upload).await?;
         let mut stored = None;
-        if request.text("restart").is_some() {
+        if restarts {
             writer.abort().await?;
         } else if let Some(reader) = Box::pin(writer.stored()).await? {
             stored = Some(self.describe(&reader, upload_id(&writer), offset, from).await?);
@@ -127,9 +128,17 @@ impl Files {
         if !is_compared || received != request.optional("offset")?.unwrap_or(0) {
             return Err(Problem::unavailable("The upload does not continue what is stored."));
         }
-        while received <= upload.length
-            && let Some(bytes) = request.next_bytes().await?
-        {
+        while received <= upload.length {
+            let bytes = match request.next_bytes().await {
+                Ok(Some(bytes)) => bytes,
+                Ok(None) => break,
+                // So little is not worth the quota that it reserves. This request may also have begun after its cancellation.
+                Err(problem) if received <= RESUMABLE_BYTES => {
+                    Box::pin(writer.abort()).await?;
+                    return Err(problem);
+                }
+                Err(problem) => return Err(problem),
+            };
             received += bytes.len() as u64;
             Box::pin(writer.write(bytes)).await?;
         }

@@ -21,7 +21,7 @@ const IN_PATH: &AsciiSet = &IN_NAME.remove(b'/');
 
 /// A page can use only the console's own script and styles. Stored files never have the type of either.
 const PAGE_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; media-src 'self'; connect-src 'self'; \
-    base-uri 'none'; frame-ancestors 'none'";
+    frame-src 'self'; base-uri 'none'; frame-ancestors 'none'";
 
 /// Returns the URL of `route` for `path`.
 pub(crate) fn url(route: &str, path: &FsPath) -> String {
@@ -82,6 +82,22 @@ pub(crate) fn attachment(
     // This keeps nginx from storing the whole file before it passes it on.
     add(&mut response, "x-accel-buffering", "no");
     response
+}
+
+/// Makes the browser show a download in its PDF viewer. Some viewers refuse a sandbox, but none takes this type for a page.
+pub(crate) fn show_as_pdf(response: &mut Response, name: &str) {
+    let disposition = format!("inline; filename*=UTF-8''{}", encoded(name));
+    for (header, value) in [
+        ("content-type", "application/pdf"),
+        ("content-disposition", &disposition),
+        (
+            "content-security-policy",
+            "script-src 'none'; form-action 'none'; frame-ancestors 'self'",
+        ),
+    ] {
+        response.headers_mut().remove(header);
+        add(response, header, value);
+    }
 }
 
 /// Adds the headers that every response has. Whatever is not a page runs in a sandbox.

@@ -4,17 +4,17 @@ use gabion_client::terminal::text::{count, size};
 use gabion_client::{FsPath, Metadata};
 use maud::{Html, html};
 
-use super::Frame;
 use super::parts::{self, icon};
+use super::{Frame, table};
 use crate::files::browse::{Abilities, TEXT_BYTES_MAX};
-use crate::files::download::media_type;
+use crate::files::download::{is_pdf, media_type};
 use crate::files::is_regular;
 use crate::http::response::url;
 use crate::links::DAYS_MAX;
 
 /// Whether the beginning of `found` must be read for its preview.
 pub(crate) fn may_be_text(found: &Metadata) -> bool {
-    is_regular(found) && found.entry.length > 0 && media_type(&found.entry.name).is_none()
+    is_regular(found) && found.entry.length > 0 && media_type(&found.entry.name).is_none() && !is_pdf(&found.entry.name)
 }
 
 pub(crate) fn page(
@@ -39,7 +39,7 @@ pub(crate) fn page(
             button data-open="share" { (icon("link")) "Share" }
             (parts::dialog("share", "Share with a link", &url("share", path), &duration, "Create the link"))
         }
-        (parts::common_actions(path, abilities, true))
+        (parts::common_actions(path, abilities, false))
     };
     let content = html! {
         (parts::heading(path, "files", &facts, &actions))
@@ -53,6 +53,12 @@ pub(crate) fn page(
             (parts::empty("lock", "You cannot read this file", "Its owner can change its permissions."))
         } @else if entry.length == 0 {
             (parts::empty("file", "This file is empty", ""))
+        } @else if is_pdf(&entry.name) {
+            // The script loads it, because a browser without a viewer would download it.
+            iframe.preview data-pdf={(url("download", path)) "?view"} title={"Preview of " (parts::shown(&entry.name))} hidden {}
+            div.instead { (parts::empty("file", "This browser cannot show PDF files", "Download the file to open it.")) }
+        } @else if let Some(table) = text.and_then(|text| table::preview(&entry.name, text, entry.length > TEXT_BYTES_MAX)) {
+            (table)
         } @else if let Some(text) = text {
             // A browser drops the line end that follows the start tag.
             pre.preview tabindex="0" role="region" aria-label="Content" { "\n" (text) }
@@ -76,6 +82,10 @@ pub(super) fn media(name: &str, source: &str) -> Option<Html> {
             } @else {
                 audio src=(source) controls preload="metadata" {}
             }
+        }
+        div.instead hidden {
+            @let verb = if kind.starts_with("image/") { "show" } else { "play" };
+            (parts::empty("alert", &format!("This browser cannot {verb} the file"), "Download it, and open it with another program."))
         }
     })
 }

@@ -7,14 +7,14 @@ use maud::{Html, html};
 use super::Frame;
 use super::parts::{self, icon, name};
 use crate::files::browse::{Abilities, Folder, Row};
+use crate::files::listing::{Column, Listing, View};
 use crate::http::response::{encoded, url};
 
 pub(crate) fn page(
     frame: &Frame<'_>,
     (path, found): (&FsPath, &Metadata),
-    folder: &Folder,
+    (view, folder): (&View, &Folder),
     abilities: Abilities,
-    is_later_page: bool,
 ) -> Html {
     let facts = html! {
         @if abilities.read { span { (count(found.entry.children, "item")) } span { (size(found.entry.length)) } }
@@ -28,59 +28,38 @@ pub(crate) fn page(
             button data-open="create" { "New folder" }
             (parts::dialog("create", "New folder", &url("folder", path), &folder_name, "Create"))
         }
-        (parts::common_actions(path, abilities, false))
+        (parts::common_actions(path, abilities, true))
     };
-    let has_pages = is_later_page || folder.next.is_some();
+    let (address, is_search) = (url("files", path), !view.search.is_empty());
+    let first = View {
+        after: None,
+        ..view.clone()
+    };
     let content = html! {
         (parts::heading(path, "files", &facts, &actions))
-        div #listing data-folder=[abilities.write.then(|| url("upload", path))] {
-            @if has_pages {
-                form.jump role="search" action=(url("files", path)) {
-                    label { "Go to the names from " input name="from" required spellcheck="false"; }
-                    button { "Go" }
-                }
+        div.toolbar {
+            p.detail { @if !abilities.write && !path.is_in_snapshot() { (why_no_upload(frame, found, abilities)) } }
+            form role="search" action=(address) {
+                input name="search" value=(view.search) placeholder="Search this folder" aria-label="Search this folder" spellcheck="false";
+                button aria-label="Search" { (icon("search")) }
             }
+        }
+        div #listing data-folder=[abilities.write.then(|| url("upload", path))] {
             @if !folder.rows.is_empty() {
-                (table(path, &folder.rows, abilities))
-            } @else if is_later_page {
-                (parts::empty("folder", "No more names", "Capital letters come before small ones in a large folder."))
+                (table(path, (view, folder), abilities.write && !is_search))
+            } @else if view.after.is_some() {
+                (parts::empty("folder", "There are no more entries", ""))
+            } @else if is_search {
+                (parts::empty("search", "Nothing matches", &format!("No name in this folder or below it contains “{}”.", parts::shown(&view.search))))
             } @else {
                 (parts::empty("folder", "This folder is empty", if abilities.write { "Drop files or whole folders here to upload them." } else { "" }))
             }
-            @if has_pages {
+            @if view.after.is_some() || folder.next.is_some() {
                 nav.pages aria-label="Pages" {
-                    @if is_later_page { a.button href=(url("files", path)) { "First page" } }
-                    @if let Some(next) = &folder.next { a.button href={(url("files", path)) "?after=" (encoded(next))} { "Next page" } }
+                    @if view.after.is_some() { a.button href={(address) (first.query())} { "First page" } }
+                    @if let Some(next) = &folder.next { a.button href={(address) (next.query())} { "Next page" } }
                 }
             }
-        }
-    };
-    frame.around(&parts::title(path), &content)
-}
-
-fn meter(quota: &QuotaUse) -> Html {
-    let limit = quota.limits.bytes.unwrap_or_default();
-    html! {
-        label.quota {
-            meter value=(quota.bytes) max=(limit) high=(limit / 10 * 9) {}
-            "Quota: " (size(quota.bytes)) " of " (size(limit))
-        }
-    }
-}
-
-fn table(path: &FsPath, rows: &[Row], abilities: Abilities) -> Html {
-    html! {
-        table.entries {
-            thead {
-                tr {
-                    @if abilities.write { th.select { input type="checkbox" data-all aria-label="Select all"; } }
-                    th { "Name" }
-                    th.size { "Size" }
-                    th.time { "Modified" }
-                    th.tools { span.hidden { "Actions" } }
-                }
-            }
-            tbody { @for row in rows { (line(row, abilities.write)) } }
         }
         @if abilities.write {
             div #selection.selection hidden {
@@ -90,10 +69,99 @@ fn table(path: &FsPath, rows: &[Row], abilities: Abilities) -> Html {
             }
             (parts::move_and_delete(path, false))
         }
+    };
+    frame.around(&parts::title(path), &content)
+}
+
+fn why_no_upload(frame: &Frame<'_>, found: &Metadata, abilities: Abilities) -> Html {
+    let (contact, owner) = (&frame.console.contact, &found.attributes.owner);
+    html! {
+        @if found.is_bare {
+            "You can upload only inside the folders that are shared with you. For more, ask " (contact) "."
+        } @else if !abilities.is_granted {
+            "This folder is shared with you only for reading. To upload here, ask " (contact) "."
+        } @else {
+            "The permissions of this folder do not let you upload. Ask "
+            @if !owner.is_empty() { "its owner, " (name(owner)) ", or " } (contact) "."
+        }
+    }
+}
+
+fn meter(quota: &QuotaUse) -> Html {
+    let limit = quota.limits.bytes.unwrap_or_default();
+    html! {
+        label.quota {
+            meter value=(quota.bytes.saturating_add(quota.reserved_bytes)) max=(limit) high=(limit / 10 * 9) {}
+            "Quota: " (size(quota.bytes)) " of " (size(limit))
+            @if quota.reserved_bytes > 0 { ", and " (size(quota.reserved_bytes)) " for unfinished uploads" }
+        }
+    }
+}
+
+fn table(path: &FsPath, (view, folder): (&View, &Folder), is_selectable: bool) -> Html {
+    let header = |column: Column, label: &str| {
+        let is_current = folder.column == Some(column);
+        // People look for the largest and the newest files first.
+        let is_descending = if is_current {
+            !view.is_descending
+        } else {
+            column != Column::Name
+        };
+        let sorted = View {
+            column: Some(column),
+            is_descending,
+            search: view.search.clone(),
+            after: None,
+        };
+        let direction = is_current.then_some(if view.is_descending { "descending" } else { "ascending" });
+        html! { th class=(column.parameter()) aria-sort=[direction] { a href={(url("files", path)) (sorted.query())} { (label) } } }
+    };
+    html! {
+        table.entries.files {
+            thead {
+                tr {
+                    @if is_selectable { th.select { input type="checkbox" data-all aria-label="Select all"; } }
+                    (header(Column::Name, "Name"))
+                    (header(Column::Size, "Size"))
+                    (header(Column::Time, "Modified"))
+                    th.tools { span.hidden { "Actions" } }
+                }
+            }
+            tbody { @for row in &folder.rows { (line(path, row, is_selectable)) } }
+        }
+    }
+}
+
+/// Returns the part of a dialog in which a person chooses the folder `path`, or goes to another one.
+pub(crate) fn picker(path: &FsPath, listing: &Listing, abilities: Abilities) -> Html {
+    let folders = Vec::from_iter(listing.entries.iter().filter(|(_, found)| found.entry.is_directory()));
+    let next = listing.next.as_ref().filter(|_| folders.len() == listing.entries.len());
+    html! {
+        div.place {
+            @if let Some((parent, _)) = path.parent_and_name() {
+                button type="button" data-folders=(url("folders", &parent)) aria-label="Up one folder" { (icon("up")) }
+            }
+            b tabindex="-1" { (name(&parts::title(path))) }
+        }
+        ul {
+            @for (path, found) in &folders {
+                li { button.quiet type="button" data-folders=(url("folders", path)) { (icon("folder")) (name(&found.entry.name)) } }
+            }
+            @if folders.is_empty() { li.detail { "There are no folders here." } }
+            @if let Some(next) = next {
+                li { button.quiet type="button" data-folders={(url("folders", path)) (next.query())} { "More folders" } }
+            }
+        }
+        @if abilities.write {
+            input type="hidden" name="to" value=(encoded(path.as_str()));
+        } @else {
+            p.detail { "You cannot add anything to this folder." }
+        }
     }
 }
 
 fn line(
+    top: &FsPath,
     Row {
         found,
         path,
@@ -106,11 +174,14 @@ fn line(
     html! {
         tr {
             @if is_selectable { td.select { input type="checkbox" data-item=(encoded(&entry.name)) aria-label={"Select " (label)}; } }
-            td {
+            td.name {
                 a.entry href=(url("files", path)) {
                     (parts::icon_of(entry, &entry.name))
                     (name(&entry.name))
                     @if !is_readable { (icon("lock")) span.hidden { "(no access)" } }
+                }
+                @if let Some((parent, _)) = path.parent_and_name().filter(|(parent, _)| parent != top) {
+                    div.detail.within { "in " (name(&parts::relative(top, &parent))) }
                 }
             }
             td.size {
@@ -139,7 +210,7 @@ pub(super) fn upload_panel() -> Html {
             progress #upload-progress aria-label="Progress of the uploads" {}
             p #upload-detail.detail {}
             ul #upload-errors {}
-            div.actions { button #upload-retry hidden { "Try again" } button #upload-cancel { "Cancel" } }
+            div.actions { a #upload-sign-in.button.primary href="/files/?sign-in" target="_blank" hidden { "Sign in again" } button #upload-retry hidden { "Try again" } button #upload-cancel { "Cancel" } }
         }
         dialog #conflict aria-labelledby="conflict-title" {
             form method="dialog" {

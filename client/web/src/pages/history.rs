@@ -1,35 +1,80 @@
 //! The history of a file or folder.
 
 use gabion_client::FsPath;
-use gabion_client::procedures::history::{self, EarlierState, History, HistoryEvent, Store};
+use gabion_client::procedures::history::{self, EarlierState, HistoryEvent, Store};
 use gabion_client::terminal::text::size;
 use maud::{Html, html};
 
 use super::Frame;
-use super::parts::{self, icon, name};
+use super::parts::{self, icon, name, relative};
 use crate::files::Found;
+use crate::files::history::{HistoryPage, Line};
 use crate::http::response::{encoded, url};
 
-pub(crate) fn page(frame: &Frame<'_>, found: &Found, history: &History) -> Html {
+pub(crate) fn page(frame: &Frame<'_>, found: &Found, history: &HistoryPage) -> Html {
     let facts = html! {
         @match found.entry() {
             Ok(now) => { span { "Modified " (parts::time(now.entry.modified_ms)) } }
             Err(_) => { span { "Nothing has this name now" } }
         }
     };
+    let was_inside = |line: &Line| !line.state.below.is_empty() && line.state.event == HistoryEvent::Removed;
+    let actions = html! {
+        @if found.entry().is_err() && history.lines.iter().any(was_inside) {
+            form method="post" action={(url("restore", &found.path)) "?last-removal"} { button.primary { "Restore the folder" } }
+        }
+    };
+    let page = |number: usize| format!("{}?page={number}", url("history", &found.path));
     let content = html! {
-        (parts::heading(&found.path, "history", &facts, &html! {}))
-        @if history.states.is_empty() {
+        (parts::heading(&found.path, "history", &facts, &actions))
+        @if history.lines.is_empty() {
             (parts::empty("history", "There is nothing earlier", "Snapshots, old versions and deleted files appear here."))
         } @else {
             table.entries.history {
                 thead { tr { th { "What" } th.size { "Size" } th.time { "When" } th.tools { span.hidden { "Actions" } } } }
-                tbody { @for state in &history.states { (line(found, state, &history.present_path(state))) } }
+                tbody {
+                    @for Line { state, present, folder } in &history.lines {
+                        @if let Some(folder) = folder { (folder_line(found, state, folder)) } @else { (line(found, state, present)) }
+                    }
+                }
             }
         }
-        @if history.is_cut { p.detail { "The history is too long to show in full. That of a single file or subfolder may have more." } }
+        @if history.number > 0 || history.has_more {
+            nav.pages aria-label="Pages" {
+                @if history.number > 0 { a.button href=(page(history.number - 1)) { "Newer" } }
+                @if history.has_more { a.button href=(page(history.number + 1)) { "Older" } }
+            }
+        }
+        @if history.is_cut && !history.has_more { p.detail { "The history is too long to show in full. That of a single file or subfolder may have more." } }
     };
     frame.around(&format!("History of {}", parts::title(&found.path)), &content)
+}
+
+/// Returns the line for all that was deleted in `folder`. Its `last` deletion gives the time.
+fn folder_line(found: &Found, last: &EarlierState, folder: &FsPath) -> Html {
+    html! {
+        tr {
+            td {
+                span.entry {
+                    (icon("folder"))
+                    span.badge.removed { "Deleted" }
+                    a href=(url("history", folder)) { (name(&relative(&found.path, folder))) }
+                }
+            }
+            td.size {}
+            (when(last))
+            td.tools { (parts::restore_button(&(url("restore", folder) + "?last-removal"), false)) }
+        }
+    }
+}
+
+fn when(state: &EarlierState) -> Html {
+    html! {
+        td.time {
+            (parts::time(state.time_ms))
+            @if let Some(by) = history::author(state) { div.detail { "by " (name(&by)) } }
+        }
+    }
 }
 
 fn line(found: &Found, state: &EarlierState, present: &FsPath) -> Html {
@@ -57,29 +102,23 @@ fn line(found: &Found, state: &EarlierState, present: &FsPath) -> Html {
                         (_, HistoryEvent::Renamed) => { span.badge { "Renamed" } }
                         _ => { span.badge.removed { "Deleted" } }
                     }
-                    (name(&below))
+                    @if entry.is_directory() && !is_snapshot && !below.is_empty() {
+                        a href=(url("history", present)) { (name(&below)) }
+                    } @else {
+                        (name(&below))
+                    }
                 }
                 @if !state.is_present_file && state.below.is_empty() && state.path != found.path { div.detail { "another file" } }
             }
-            td.size { (size(entry.length)) }
-            td.time {
-                (parts::time(state.time_ms))
-                @if let Some(by) = history::author(state) { div.detail { "by " (name(&by)) } }
-            }
+            // A folder is empty by the time that it is deleted, if its files have gone one by one.
+            td.size { @if !entry.is_directory() || entry.length > 0 { (size(entry.length)) } }
+            (when(state))
             td.tools {
                 @if entry.is_file() || entry.is_directory() && is_snapshot {
                     a.tool href={(url("download", &path)) (query)} title="Download" aria-label="Download" { (icon("download")) }
                 }
-                form method="post" action={(url("restore", &path)) (query) (to)} { button { "Restore" } }
+                (parts::restore_button(&format!("{}{query}{to}", url("restore", &path)), is_snapshot && entry.is_directory()))
             }
         }
-    }
-}
-
-/// Returns `path` as seen from `top`. A path from before a rename is shown in full.
-fn relative(top: &FsPath, path: &FsPath) -> String {
-    match top.holds(path) {
-        true => Vec::from_iter(path.names().skip(top.names().count())).join("/"),
-        false => path.to_string(),
     }
 }

@@ -1,15 +1,18 @@
 //! The HTML of the console. `maud` escapes every text that is put into it.
 
+pub(crate) mod confirm;
 pub(crate) mod file;
 pub(crate) mod folder;
 pub(crate) mod history;
 pub(crate) mod links;
 mod parts;
+mod table;
 
 use gabion_client::FsPath;
 use hyper::StatusCode;
 use maud::{DOCTYPE, Html, html};
 
+use crate::console::{Console, Method};
 use crate::files::Files;
 use crate::http::request::Request;
 use crate::http::response::{self, Response, url};
@@ -41,6 +44,7 @@ pub(crate) fn asset(name: &str) -> Option<Response> {
 
 /// What surrounds the content of a page.
 pub(crate) struct Frame<'a> {
+    console: &'a Console,
     /// `None` if nobody is signed in, and `Some(None)` for the holder of the console's own key.
     visitor: Option<Option<&'a Person>>,
     route: &'a str,
@@ -50,7 +54,7 @@ pub(crate) struct Frame<'a> {
 }
 
 impl<'a> Frame<'a> {
-    pub(crate) fn new(files: Option<&'a Files>, request: &'a Request) -> Self {
+    pub(crate) fn new(console: &'a Console, files: Option<&'a Files>, request: &'a Request) -> Self {
         let notice = request.text("done").and_then(|done| match done {
             "created" => Some("The folder was created."),
             "renamed" => Some("The name was changed."),
@@ -62,6 +66,7 @@ impl<'a> Frame<'a> {
             _ => None,
         });
         Self {
+            console,
             visitor: files.map(Files::person),
             route: request.route().0,
             path: request.path().ok(),
@@ -116,19 +121,26 @@ pub(crate) fn problem(frame: &Frame<'_>, problem: &Problem) -> Html {
     let parent = path
         .and_then(FsPath::parent_and_name)
         .map_or_else(FsPath::root, |(parent, _)| parent);
+    let has_provider = matches!(frame.console.method, Method::Provider(_));
+    let sign_in = url("files", &frame.path.clone().unwrap_or_else(FsPath::root)) + "?sign-in";
     let content = html! {
         section.message {
             (icon("alert"))
             h1 { (problem.title()) }
             p { (parts::shown(&problem.message)) }
+            @if problem.status == StatusCode::FORBIDDEN && has_provider && (frame.visitor.is_some() || frame.route == "callback") {
+                p { "If you need access, ask " (frame.console.contact) "." }
+            }
             div.actions {
                 @if frame.visitor.is_some() {
                     a.button href=(url("files", &parent)) data-back { "Go back" }
                     @if let Some(path) = path.filter(|_| problem.status == StatusCode::NOT_FOUND && frame.route == "files") {
                         a.button href=(url("history", path)) { "Look in the history" }
                     }
-                } @else if frame.route == "callback" {
-                    a.button href="/" { "Try again" }
+                } @else if has_provider && problem.status == StatusCode::UNAUTHORIZED {
+                    a.button.primary href=(sign_in) { "Sign in again" }
+                } @else if frame.route == "callback" || problem.status == StatusCode::SERVICE_UNAVAILABLE && frame.route != "s" {
+                    a.button href=(sign_in) { "Try again" }
                 }
             }
         }
@@ -137,12 +149,19 @@ pub(crate) fn problem(frame: &Frame<'_>, problem: &Problem) -> Html {
 }
 
 pub(crate) fn signed_out(frame: &Frame<'_>) -> Html {
+    let elsewhere = match &frame.console.method {
+        Method::Provider(provider) => provider.sign_out_address(),
+        Method::Code(_) => None,
+    };
     let content = html! {
         section.message {
             (icon("check"))
             h1 { "You are signed out" }
             p { "On a shared computer, also sign out of your organisation's account." }
-            div.actions { a.button.primary href="/" { "Sign in again" } }
+            div.actions {
+                @if let Some(address) = elsewhere { a.button href=(address) { "Sign out there too" } }
+                a.button.primary href="/files/?sign-in" { "Sign in again" }
+            }
         }
     };
     frame.around("Signed out", &content)

@@ -41,6 +41,8 @@ pub(super) fn icon(name: &str) -> Html {
         "image" => "M4 5h16v14H4zM4 16l4.5-4.5 4 4 2.5-2.5 5 5M15.5 9v.01",
         "link" => "M10 14a4 4 0 0 0 5.7 0l3-3A4 4 0 0 0 13 5.3l-1 1M14 10a4 4 0 0 0-5.7 0l-3 3A4 4 0 0 0 11 18.7l1-1",
         "lock" => "M6 11h12v9H6zM8.5 11V8a3.5 3.5 0 0 1 7 0v3",
+        "search" => "M17 10.5a6.5 6.5 0 1 1-13 0 6.5 6.5 0 0 1 13 0M15.5 15.5 20 20",
+        "up" => "M12 19V5M6.5 10.5 12 5l5.5 5.5",
         "upload" => "M12 16V5M7.5 9 12 4.5 16.5 9M5 20h14",
         "video" => "M4 5h16v14H4zM10 9l5 3-5 3z",
         _ => "M6 3h8l4 4v14H6zM14 3v4h4",
@@ -118,22 +120,22 @@ pub(super) fn move_and_delete(path: &FsPath, is_itself: bool) -> Html {
         .filter(|_| is_itself)
         .map_or_else(|| path.clone(), |(parent, _)| parent);
     let what = html! { @if is_itself { b { (name(&title(path))) } } @else { b data-selection {} } };
-    let destination = html! { p { "Move " (what) " into this folder:" } label { "Folder" input name="to" value=(folder) required spellcheck="false"; } };
+    let destination = html! { p { "Move " (what) " into:" } div.picker data-folders=(url("folders", &folder)) {} };
     html! {
-        (dialog(&format!("move{suffix}"), "Move", &(url("move", path) + query), &destination, "Move"))
+        (dialog(&format!("move{suffix}"), "Move", &(url("move", path) + query), &destination, "Move here"))
         (dialog(&format!("delete{suffix}"), "Delete", &(url("delete", path) + query), &html! { p { "Delete " (what) "?" } }, "Delete"))
     }
 }
 
 /// Returns the buttons that files and folders have in common, with their dialogs.
-pub(super) fn common_actions(path: &FsPath, abilities: Abilities, is_primary: bool) -> Html {
+pub(super) fn common_actions(path: &FsPath, abilities: Abilities, is_folder: bool) -> Html {
     let new_name = html! { label { "New name" input name="name" value=(title(path)) required spellcheck="false"; } };
     html! {
         @if abilities.read {
-            a.button.primary[is_primary] href=(url("download", path)) { (icon("download")) "Download" }
+            a.button.primary[!is_folder] href=(url("download", path)) { (icon("download")) "Download" }
         }
         @if abilities.read && present_path(path).1.is_some() {
-            form method="post" action=(url("restore", path)) { button { (icon("history")) "Restore" } }
+            (restore_button(&url("restore", path), is_folder))
         }
         @if abilities.remove {
             button popovertarget="more" { "More" }
@@ -145,6 +147,25 @@ pub(super) fn common_actions(path: &FsPath, abilities: Abilities, is_primary: bo
             (dialog("rename", "Rename", &url("rename", path), &new_name, "Rename"))
             (move_and_delete(path, true))
         }
+    }
+}
+
+/// Returns the button that restores with the request `address`, or that first shows what would change.
+pub(super) fn restore_button(address: &str, has_preview: bool) -> Html {
+    html! {
+        @if has_preview {
+            a.button href=(address) { "Restore…" }
+        } @else {
+            form method="post" action=(address) { button { "Restore" } }
+        }
+    }
+}
+
+/// Returns `path` as seen from `top`. A path from before a rename is shown in full.
+pub(super) fn relative(top: &FsPath, path: &FsPath) -> String {
+    match top.holds(path) {
+        true => Vec::from_iter(path.names().skip(top.names().count())).join("/"),
+        false => path.to_string(),
     }
 }
 

@@ -30,6 +30,9 @@ const SESSION_MS: i64 = 12 * 3_600_000;
 const ATTEMPT_MS: i64 = 15 * 60_000;
 /// The longest address that a person returns to after signing in. It travels in a cookie.
 const RETURN_BYTES_MAX: usize = 2000;
+/// The cookie that says that somebody has signed out of this browser, and how long it lasts. It should outlast the provider's session.
+const SIGNED_OUT: &str = "signed-out";
+const SIGNED_OUT_MS: i64 = 365 * 86_400_000;
 
 /// Seals the cookie of the one-time address. Browsers send that to every port of this machine, so it must end with this process.
 static THIS_RUN: LazyLock<String> = LazyLock::new(random_token);
@@ -97,6 +100,15 @@ impl Console {
                 ));
             }
         };
+        // The provider may still know the person who has signed out, and would send them straight back.
+        let asking = match request
+            .cookie(&self.cookie_name(SIGNED_OUT))
+            .filter(|value| !value.is_empty())
+        {
+            Some(_) if request.text("sign-in").is_some() => Asking::Afresh,
+            Some(_) => return Err(signed_out("You have signed out. Sign in again to see this page.")),
+            None => Asking::Offline,
+        };
         // A route that begins with a slash or a backslash could lead to another host.
         let is_page = matches!(request.route().0, "files" | "history" | "download" | "links");
         let wanted = request
@@ -105,7 +117,7 @@ impl Console {
             .path_and_query()
             .map(ToString::to_string)
             .filter(|url| is_page && url.len() <= RETURN_BYTES_MAX);
-        self.send_to(provider, wanted.unwrap_or_else(|| "/".to_owned()), Asking::Offline)
+        self.send_to(provider, wanted.unwrap_or_else(|| "/".to_owned()), asking)
             .await
     }
 
@@ -156,6 +168,7 @@ impl Console {
         let mut response = response::redirect(&attempt.return_to);
         self.set_cookie(&mut response, "session", &token, SESSION_MS);
         self.set_cookie(&mut response, &attempt_cookie(state), "", 0);
+        self.set_cookie(&mut response, SIGNED_OUT, "", 0);
         Ok(response)
     }
 
@@ -185,6 +198,7 @@ impl Console {
         let mut response = response::redirect("/signed-out");
         self.set_cookie(&mut response, "session", "", 0);
         self.set_cookie(&mut response, "key", "", 0);
+        self.set_cookie(&mut response, SIGNED_OUT, "yes", SIGNED_OUT_MS);
         Ok(response)
     }
 }

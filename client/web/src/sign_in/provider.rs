@@ -13,14 +13,12 @@ use gabion_protocol::messages::master::ProviderAccount;
 use gabion_protocol::process::wall_ms;
 use gabion_protocol::text_file;
 use hyper::StatusCode;
-use openidconnect::core::{
-    CoreAuthPrompt, CoreAuthenticationFlow, CoreClient, CoreGenderClaim, CoreProviderMetadata, CoreTokenResponse,
-};
+use openidconnect::core::{CoreAuthPrompt, CoreAuthenticationFlow, CoreClient, CoreGenderClaim, CoreTokenResponse};
 use openidconnect::{
     AdditionalClaims, AsyncHttpClient, AuthType, AuthorizationCode, ClientId, ClientSecret, CsrfToken,
-    EndpointMaybeSet, EndpointNotSet, EndpointSet, HttpRequest, HttpResponse, IssuerUrl, Nonce,
-    OAuth2TokenResponse as _, PkceCodeChallenge, PkceCodeVerifier, RedirectUrl, RefreshToken, Scope, SubjectIdentifier,
-    TokenResponse as _, UserInfoClaims,
+    EndpointMaybeSet, EndpointNotSet, EndpointSet, HttpRequest, HttpResponse, IssuerUrl, LogoutRequest, Nonce,
+    OAuth2TokenResponse as _, PkceCodeChallenge, PkceCodeVerifier, ProviderMetadataWithLogout as Description,
+    RedirectUrl, RefreshToken, Scope, SubjectIdentifier, TokenResponse as _, UserInfoClaims,
 };
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -55,6 +53,8 @@ pub(super) enum Asking {
     Consent,
     /// Without that scope, which Keycloak refuses to people who lack a certain role.
     Online,
+    /// As [`Self::Offline`], but the provider must ask who this is. Another person may be at the browser after a sign-out.
+    Afresh,
 }
 
 /// A sign-in that has begun.
@@ -193,7 +193,7 @@ pub(crate) struct Provider {
     claims: ClaimNames,
     scopes: Vec<String>,
     recheck: Duration,
-    description: Mutex<Option<(Instant, CoreProviderMetadata)>>,
+    description: Mutex<Option<(Instant, Description)>>,
 }
 
 impl Provider {
@@ -232,15 +232,15 @@ impl Provider {
         self.describe().await.map(drop)
     }
 
-    async fn describe(&self) -> Result<CoreProviderMetadata> {
-        let description = Box::pin(CoreProviderMetadata::discover_async(self.issuer.clone(), &self.http))
+    async fn describe(&self) -> Result<Description> {
+        let description = Box::pin(Description::discover_async(self.issuer.clone(), &self.http))
             .await
             .map_err(|error| unreachable(&error))?;
         *self.description.lock() = Some((Instant::now(), description.clone()));
         Ok(description)
     }
 
-    fn registered(&self, description: CoreProviderMetadata) -> Box<Registered> {
+    fn registered(&self, description: Description) -> Box<Registered> {
         let methods = description.token_endpoint_auth_methods_supported();
         let has_basic =
             methods.is_none_or(|methods| methods.iter().any(|method| method.as_ref() == "client_secret_basic"));
@@ -275,7 +275,16 @@ impl Provider {
         }
         let is_offline = offers(&description, OFFLINE) || scopes.iter().any(|scope| scope == OFFLINE);
         scopes.retain(|scope| scope != "openid" && scope != OFFLINE);
-        let asking = if is_offline { asking } else { Asking::Online };
+        let prompt = match asking {
+            Asking::Afresh => Some(CoreAuthPrompt::Login),
+            Asking::Consent if is_offline => Some(CoreAuthPrompt::Consent),
+            _ => None,
+        };
+        let asking = match asking {
+            _ if !is_offline => Asking::Online,
+            Asking::Afresh => Asking::Offline,
+            asking => asking,
+        };
         scopes.extend((asking != Asking::Online).then(|| OFFLINE.to_owned()));
         let ((challenge, verifier), client) = (PkceCodeChallenge::new_random_sha256(), self.registered(description));
         let mut request = client.authorize_url(
@@ -283,8 +292,8 @@ impl Provider {
             CsrfToken::new_random,
             Nonce::new_random,
         );
-        if asking == Asking::Consent {
-            request = request.add_prompt(CoreAuthPrompt::Consent);
+        if let Some(prompt) = prompt {
+            request = request.add_prompt(prompt);
         }
         let scopes = scopes.into_iter().map(Scope::new);
         let (address, state, nonce) = request.add_scopes(scopes).set_pkce_challenge(challenge).url();
@@ -301,6 +310,15 @@ impl Provider {
         ))
     }
 
+    /// Returns the address at which a person signs out of the provider, if it has one.
+    pub(crate) fn sign_out_address(&self) -> Option<String> {
+        let known = self.description.lock();
+        let endpoint = known.as_ref()?.1.additional_metadata().end_session_endpoint.clone()?;
+        let request = LogoutRequest::from(endpoint).set_client_id(ClientId::new(self.client_id.clone()));
+        let address = request.http_get_url();
+        matches!(address.scheme(), "http" | "https").then(|| address.into())
+    }
+
     /// Exchanges the `code` with which a person has returned.
     pub(super) async fn finish(&self, attempt: &Attempt, code: String) -> Result<Finished> {
         let client = self.registered(self.describe().await?);
@@ -311,6 +329,7 @@ impl Provider {
         let exchange = Exchange::new(&self.http);
         let tokens = match Box::pin(request.request_async(&exchange)).await {
             Ok(tokens) => tokens,
+            Err(error) if exchange.error().is_empty() => return Err(unreachable(&error)),
             Err(error) => {
                 return attempt
                     .after_error(&exchange.error())
@@ -444,17 +463,23 @@ impl Provider {
     }
 }
 
-fn offers(description: &CoreProviderMetadata, scope: &str) -> bool {
+fn offers(description: &Description, scope: &str) -> bool {
     let mut offered = description.scopes_supported().into_iter().flatten();
     offered.any(|offered| offered.as_str() == scope)
 }
 
 fn unreachable(error: &dyn Error) -> Problem {
-    Problem::unavailable(format!("The sign-in provider cannot be used: {}.", with_causes(error)))
+    tracing::warn!(error = with_causes(error), "the sign-in provider cannot be used");
+    Problem::unavailable(
+        "Your organisation's sign-in service is not working right now. Please try again in a few minutes.",
+    )
 }
 
 fn refused(error: &dyn Error) -> Problem {
-    rejection(&with_causes(error))
+    tracing::warn!(error = with_causes(error), "a sign-in has failed");
+    let message =
+        "Your organisation's sign-in service has not confirmed who you are. The console's log has the details.";
+    Problem::new(StatusCode::UNAUTHORIZED, message)
 }
 
 fn rejection(why: &str) -> Problem {

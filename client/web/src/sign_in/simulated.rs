@@ -42,6 +42,7 @@ impl LinkCall<'_> {
             people,
             origin: None,
             is_https: false,
+            contact: String::new(),
             has_expiring_token: tokio::sync::Notify::new(),
             this: this.clone(),
         });

@@ -1,0 +1,131 @@
+//! Chooses the source for the library's restore, and describes what a restore would change.
+
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+
+use gabion_client::procedures::Control;
+use gabion_client::procedures::restore::{self, Act, Choice, Removals, Restore, Step};
+use gabion_client::terminal::text::count;
+use gabion_client::{FsPath, TrashRef};
+
+use super::{Files, Source, is_regular, present_path};
+use crate::problem::{Problem, Result};
+
+/// The most changes that a preview names.
+const SHOWN_MAX: usize = 200;
+
+/// What the restore of a folder from a snapshot would do.
+pub(crate) struct Preview {
+    pub(crate) target: FsPath,
+    /// The first changes. Those that remove or replace something come before the others.
+    pub(crate) changes: Vec<Step>,
+    pub(crate) count: usize,
+    /// Whether nothing keeps what is replaced or removed.
+    pub(crate) is_permanent: bool,
+    pub(crate) fingerprint: u64,
+}
+
+/// Returns a number that changes with the steps of `plan`.
+fn fingerprint(plan: &Restore) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    for step in plan.steps() {
+        let removed = step.entry().filter(|_| step.act == Act::Remove);
+        (step.act as u8, step.path.as_str(), removed.map(|entry| entry.children)).hash(&mut hasher);
+    }
+    hasher.finish()
+}
+
+impl Files {
+    pub(crate) async fn preview(&self, path: &FsPath, to: Option<FsPath>) -> Result<Preview> {
+        let plan = Box::pin(self.plan(path, Source::Present, to)).await?;
+        let target = self.find(plan.target()).await?;
+        let mut steps = Vec::from_iter(plan.steps());
+        steps.sort_by_key(|step| (step.act != Act::Remove, step.act != Act::Copy || !step.replaces()));
+        Ok(Preview {
+            changes: steps.into_iter().take(SHOWN_MAX).cloned().collect(),
+            count: plan.steps().count(),
+            is_permanent: plan.changes_present() && self.is_permanent([&target]).await?,
+            fingerprint: fingerprint(&plan),
+            target: target.path,
+        })
+    }
+
+    /// Restores the state `source` of `path`, or the state in a snapshot to which `path` leads. It goes `to` another path if the
+    /// entry has been renamed since. It removes nothing unless its steps are those of the preview with the fingerprint `seen`.
+    /// Returns where the entry is now.
+    pub(crate) async fn restore(
+        &self,
+        (path, source): (&FsPath, Source),
+        to: Option<FsPath>,
+        seen: Option<u64>,
+    ) -> Result<FsPath> {
+        let plan = Box::pin(self.plan(path, source, to)).await?;
+        let (target, is_unseen) = (plan.target().clone(), seen != Some(fingerprint(&plan)));
+        let removes = source == Source::Present && plan.steps().any(|step| step.act == Act::Remove);
+        if is_unseen && (seen.is_some() || removes) {
+            return Err(Problem::changed(&target));
+        }
+        let outcome = Box::pin(plan.apply(&Control::new())).await?.outcome;
+        let (done, failed) = (outcome.succeeded, outcome.failures.len() as u64 + outcome.skipped);
+        outcome.into_result().map_err(|error| {
+            let counts = format!(
+                "Only a part of {target} was restored: {} failed.",
+                count(failed, "entry")
+            );
+            Problem::from(error).after((done > 0).then_some(counts))
+        })?;
+        Ok(target)
+    }
+
+    async fn plan(&self, path: &FsPath, source: Source, to: Option<FsPath>) -> Result<Restore> {
+        let (old, (present, snapshot), path) = (self.find(path).await?, present_path(path), path.clone());
+        let target = self.find(to.as_ref().unwrap_or(&present)).await?;
+        let options = restore::Options::default().parents(true).permissions(Choice::KeepOwner);
+        let options = options.account(self.user.as_ref().map(|user| user.account.clone()));
+        if source == Source::LastRemoval {
+            // The restore checks each entry against the permissions of its past.
+            let which = Removals::Last;
+            return Ok(restore::plan(
+                &self.client,
+                &restore::Source::Removals { path, which },
+                &options,
+                &Control::new(),
+            )
+            .await?);
+        }
+        let state = Box::pin(self.earlier(&old, source)).await?;
+        // A restore takes an entry out of the trash, so nobody may choose just any place for it.
+        if to.is_some() {
+            let history = Box::pin(self.history(&target)).await?;
+            let mut own = history
+                .states
+                .iter()
+                .filter(|own| own.metadata.entry.ino == state.entry.ino);
+            if !own.any(|own| history.present_path(own) == target.path) {
+                return Err(Problem::changed(&target.path));
+            }
+        }
+        let source = match (source, snapshot) {
+            (Source::Present, Some(name)) => restore::Source::Snapshot {
+                path,
+                name: name.to_owned(),
+            },
+            (Source::Version(id), None) => restore::Source::Version { path, id: Some(id) },
+            (Source::Trash(ino) | Source::Removed(ino), None) if state.entry.is_directory() => {
+                restore::Source::Removals {
+                    path,
+                    which: Removals::With(ino),
+                }
+            }
+            (Source::Trash(ino), None) => restore::Source::Trash(TrashRef::Ino(ino)),
+            (Source::Removed(ino), None) => restore::Source::Trash(TrashRef::Through { path, ino }),
+            _ => return Err(Problem::invalid("The request does not say what to restore.")),
+        };
+        let replaces = target.entry().is_ok_and(is_regular)
+            && matches!(source, restore::Source::Trash(_) | restore::Source::Version { .. });
+        let options = options
+            .to(to)
+            .force(replaces)
+            .delete(snapshot.is_some() && state.entry.is_directory());
+        Ok(restore::plan(&self.client, &source, &options, &Control::new()).await?)
+    }
+}
