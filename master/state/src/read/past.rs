@@ -68,7 +68,8 @@ pub fn of_path(rows: &dyn Rows, path: &FsPath, place: &Place) -> Result<Option<B
     let (mut directories, mut ino, mut way) = (Vec::new(), top.ino, top.way);
     for name in names {
         let entry = DentryKey::new(ino, name);
-        directories.push(ino);
+        // The reader checks the directories on the way, but it cannot examine those above its grants in a snapshot.
+        directories.extend((inodes::reach(rows, ino)? != Reach::Ancestor).then_some(ino));
         ino = history::require(rows, &entry, Some(at))?.ino;
         way.push(entry);
     }
