@@ -138,6 +138,7 @@ fn a_withdrawn_directory_does_not_look_removed() {
         mount.run(&format!("ls ./{teams}a; [[ {directory} != / ]] || ls"));
         let later = self::mount(&cluster, &ann, &[directory]);
         later.run(&format!("fails 'Permission denied' ls ./{teams}"));
+        later.program().fails(&format!("listxattr('./{teams}')"), "EACCES");
         operate(&cluster, "admin key forget ann --apply");
     }
     assert_eq!(mount(&cluster, &ann, &[]).run("ls teams").trim(), "a");

@@ -186,6 +186,17 @@ fn a_directory_that_the_key_cannot_see_is_neither_deleted_nor_missing() {
         key.display()
     );
     assert_eq!(shell(&cluster, &check), "missing a/new\nunreadable b\n");
+
+    // A directory above the remaining grants hides its attributes too.
+    shell(&cluster, "gabion xattr set /teams user.project 4711");
+    let archive = format!(
+        "gabion --key-file {} sync -a gabion:/teams exact; python3 -c \"import os; print(os.getxattr('exact', 'user.project'))\"",
+        key.display()
+    );
+    for line in ["grant job /teams --read", "withdraw job /teams"] {
+        change(line);
+        assert_eq!(shell(&cluster, &archive), "b'4711'\n");
+    }
 }
 
 #[test]

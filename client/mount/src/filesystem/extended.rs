@@ -2,12 +2,13 @@
 
 use gabion_client::{AttributeChange, AttributeFilter, Metadata};
 use gabion_protocol::limits::USER_ATTRIBUTE_PREFIX;
+use gabion_protocol::messages::master::Computed;
 use gabion_protocol::permissions::{READ, is_shown_by_mounts};
 
 use super::tables::Filesystem;
 use crate::kernel::callers::Caller;
 use crate::posix::attributes::Update;
-use crate::posix::errors::{Errno, Result};
+use crate::posix::errors::{Errno, Result, by_inode};
 use crate::posix::nodes::{Node, ROOT};
 
 impl Filesystem {
@@ -55,8 +56,14 @@ impl Filesystem {
     }
 
     pub(crate) async fn xattr_names(&self, node: Node, caller: Caller) -> Result<impl Iterator<Item = String> + use<>> {
-        let found = self.with_attributes(node, AttributeFilter::All, caller).await?;
+        let filter = AttributeFilter::All.and(Computed::Bare);
+        let found = self.with_attributes(node, filter, caller).await?;
         self.check_past(&found, 0, caller).await?;
+        if found.is_bare {
+            // If a lost grant hides its entries, it also hides its attributes. `rsync -X` must not take those for removed.
+            let place = self.context.nodes.place(node)?;
+            self.context.list(&place, None, 1).await.map_err(by_inode)?;
+        }
         let acls = self.acl_names(&found);
         let names = found.attributes.extended.into_iter().map(|(name, _)| name);
         Ok(names.filter(|name| is_shown_by_mounts(name)).chain(acls))

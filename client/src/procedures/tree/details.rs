@@ -70,6 +70,8 @@ pub(crate) struct Details {
     pub(crate) changed: Option<(i64, i64)>,
     /// Whether the inode has other names, which may lie outside the tree.
     pub(crate) has_other_names: bool,
+    /// Whether this is a directory above the key's grants, which shows no attributes except its ACLs.
+    pub(crate) is_bare: bool,
     /// The first name of the same inode in the source, unless this is that name.
     pub(crate) first_name: Option<Box<str>>,
 }
@@ -97,6 +99,7 @@ impl Details {
             inode: (found.dev(), found.ino()),
             changed: Some((found.ctime(), found.ctime_nsec())),
             has_other_names: !found.is_dir() && found.nlink() > 1,
+            is_bare: false,
             first_name: None,
         }
     }
@@ -125,6 +128,7 @@ impl Details {
             inode: (0, entry.ino.0),
             changed: None,
             has_other_names: !entry.is_directory() && posix.is_some_and(|posix| posix.links > 1),
+            is_bare: found.is_bare,
             first_name: None,
         }
     }
@@ -132,7 +136,7 @@ impl Details {
     /// Whether a target of this source loses its attribute `name`. `is_local` says on which side the target is. Only an exact copy
     /// removes local attributes other than ACLs, because they cannot be recovered.
     pub(crate) fn removes(&self, name: &str, is_local: bool) -> bool {
-        let is_removable = match is_local && self.keep != Keep::Everything {
+        let is_removable = match self.is_bare || is_local && self.keep != Keep::Everything {
             true => ACL_ATTRIBUTES.contains(&name),
             false => self.namespaces.transfers(name) && name != SELINUX_LABEL,
         };

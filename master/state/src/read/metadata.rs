@@ -84,6 +84,7 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
                 .filter(|_| shows_settings)
                 .map(VersionState::Directory)
                 .map(Box::new),
+            omits_user_attributes: filter.wants(Computed::UserAttributes),
             is_bare: filter.wants(Computed::Bare),
             ..Metadata::new(entry)
         });
