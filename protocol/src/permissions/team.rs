@@ -1,6 +1,6 @@
-//! Lets a group change an entry, without giving anybody else more access.
+//! Lets a group read or change an entry, without giving anybody else more access.
 
-use super::{Account, Acl, Class, Permissions, READ, SEARCH, WRITE};
+use super::{Account, Acl, Class, OWNER_BITS, Permissions, READ, SEARCH, WRITE};
 
 impl Acl {
     /// Adds an entry for `group`. The old mask is applied to the other entries first, because the new one may be wider.
@@ -16,24 +16,24 @@ impl Acl {
 impl Permissions {
     /// Returns whether membership of `group` is enough to read the entry. Only Samba can tell that for a Windows ACL.
     #[must_use]
-    pub fn shows_to(&self, group: &str) -> bool {
-        self.windows_acl.is_none() && self.allows(&member(group), READ)
+    pub fn shows_to(&self, group: &str, is_directory: bool) -> bool {
+        self.windows_acl.is_none() && self.allows(&member(group), if is_directory { READ | SEARCH } else { READ })
     }
 
-    /// Lets `group` read and change the entry. The new entries of a directory inherit that.
-    pub fn admit_team(&mut self, group: &str, is_directory: bool) {
-        let is_program = self.allows(&member(group), SEARCH);
-        let mut acl = self.acl.clone().unwrap_or_else(|| Acl::of_mode(self.mode));
+    /// Lets `group` read the entry, and change it if the group `writes`. The new entries of a directory inherit that.
+    pub fn admit_team(&mut self, group: &str, is_directory: bool, writes: bool) {
+        let wanted = READ | SEARCH | if writes { WRITE } else { 0 };
+        let mut bits = wanted;
         if is_directory {
-            // A default ACL replaces the umask, so it must keep the others from writing, as the usual one does.
-            let default = Acl::of_mode(self.stored_mode() & 0o055 | 0o700);
-            let default = self.default_acl.get_or_insert(default);
-            default.admit(group, READ | WRITE | SEARCH);
+            // A default ACL replaces the umask, so it must not open anything that the strictest one would keep private.
+            let default = self.default_acl.get_or_insert_with(|| Acl::of_mode(OWNER_BITS));
+            default.admit(group, wanted);
+        } else {
+            // A file stays read-only, and does not become a program.
+            bits &= READ | self.mode >> 6 & WRITE | if self.allows(&member(group), SEARCH) { SEARCH } else { 0 };
         }
-        acl.admit(
-            group,
-            READ | WRITE | if is_directory || is_program { SEARCH } else { 0 },
-        );
+        let mut acl = self.acl.clone().unwrap_or_else(|| Acl::of_mode(self.mode));
+        acl.admit(group, bits);
         self.set_acl(acl);
     }
 }
@@ -68,8 +68,13 @@ mod tests {
                 ..Acl::of_mode(0o700 | group << 3 | other)
             });
             let mut new = old.clone();
-            new.admit_team("lab", number % 2 == 0);
+            new.admit_team("lab", number % 2 == 0, true);
             assert!(new.allows(&member("lab"), READ | WRITE));
+            assert!(
+                new.default_acl
+                    .iter()
+                    .all(|default| default.narrowed_mode() == OWNER_BITS)
+            );
             for (account, bit) in others
                 .iter()
                 .flat_map(|account| [READ, WRITE, SEARCH].map(|bit| (account, bit)))

@@ -49,7 +49,7 @@ async function aTeamIsSetUpInOneStep(page, ann, bob) {
   for (const path of ["old/plan", "diary", "closed/note"]) await put(`/art/${path}`, path);
   await gabion("chown", "-R", "bob", "/art");
   await gabion("chmod", "600", "/art/diary");
-  await gabion("chmod", "700", "/art/closed");
+  await gabion("chmod", "744", "/art/closed");
   const grant = (...more) => gabion("admin", "key", "grant", "web/group:lab", "/art", ...more);
   await grant("--read", "--apply");
   await page.goto(`${origin}/files/art`);
@@ -68,6 +68,13 @@ async function aTeamIsSetUpInOneStep(page, ann, bob) {
   for (const [send, path] of [[ann, "old/plan"], [bob, "old/new/file"], [ann, "old/new/file"], [ann, "mine"], [bob, "mine"]]) {
     assert.equal(await write(send, path), 201, path);
   }
+  // Another group reads the team's new files only on request.
+  const guests = (...more) => gabion("admin", "key", "grant", "web/group:guests", "/art", "--read", "--apply", ...more);
+  await guests();
+  const gil = await signIn("gil");
+  assert.equal((await gil("/download/art/mine")).status, 403);
+  await guests("--team");
+  assert.deepEqual([await write(ann, "later"), (await gil("/download/art/later")).status, await write(gil, "later")], [201, 200, 403]);
   assert.equal((await ann.post("/delete/art/old?itself")).status, 303);
   for (const path of ["diary", "closed/note"]) assert.equal((await ann(`/download/art/${path}`)).status, 403, path);
 }
@@ -75,7 +82,9 @@ async function aTeamIsSetUpInOneStep(page, ann, bob) {
 main(async () => {
   await gabion("mkdir", "/lab");
   await gabion("admin", "key", "grant", "web/group:lab", "/lab", "--write", "--apply");
-  await startWithProvider({ ann: ["lab"], bob: ["lab"], eve: [] }, { options: ["--contact", "Kim <it@example.net>"] });
+  let isBroken = false;
+  const spoil = (tokens) => isBroken && delete tokens.access_token;
+  await startWithProvider({ ann: ["lab"], bob: ["lab"], gil: ["guests"], eve: [] }, { options: ["--contact", "Kim <it@example.net>"], spoil });
   const [ann, bob] = [await signIn("ann"), await signIn("bob")];
   assert.match((await signIn("eve")).landing.text, /If you need access, ask Kim &lt;it@example.net&gt;/);
   await sortingMatchesItsModel(ann);
@@ -84,8 +93,15 @@ main(async () => {
   page.on("dialog", (dialog) => assert.fail(`a script has run: ${dialog.message()}`));
   const { link, shows } = controls(page);
   await page.goto(`${origin}/files/lab`);
+  isBroken = true;
   await page.getByLabel("User").fill("ann");
   await page.keyboard.press("Enter");
+  await shows("Your organisation's sign-in service is not working right now.");
+  await inspect(page, "broken-provider");
+  isBroken = false;
+  await link("Try again").click();
+  await link("lab").click();
+  await link("big").waitFor();
   const search = async (text) => {
     await page.getByLabel("Search this folder").fill(text);
     await Promise.all([page.waitForURL(/search=/), page.keyboard.press("Enter")]);

@@ -113,7 +113,7 @@ pub(crate) async fn run(context: &Context, command: Key) -> Result<(), Failure> 
                 context.operator.change_keys(change, apply).await?
             };
             if let Some(groups) = groups {
-                team::admit(context, (&groups, &path), apply, &mut plan).await?;
+                team::admit(context, (&groups, &path, right), apply, &mut plan).await?;
             }
             return show_plan(context, plan, &grant.applying);
         }

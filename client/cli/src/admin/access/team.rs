@@ -2,7 +2,7 @@
 
 use gabion_client::terminal::people::stored_name;
 use gabion_client::terminal::{Failure, text};
-use gabion_client::{AttributeChange, AttributeFilter, ChangeOptions, Error, FsPath, Metadata};
+use gabion_client::{AttributeChange, AttributeFilter, ChangeOptions, Error, FsPath, Metadata, Right};
 use gabion_protocol::keys::{Delegate, split_delegate};
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::messages::master::{Computed, KeyPlan};
@@ -22,15 +22,15 @@ pub(super) fn groups(names: &[String]) -> Result<Vec<String>, Failure> {
     names.iter().map(group).collect()
 }
 
-/// Lets the `groups` change the directory `path`, and all in it that they can read. Without `apply`, it only counts the entries.
+/// Gives the `groups` the `right` to the directory `path`, and to all in it that they can read. Without `apply`, it only counts the entries.
 /// Adds the result to `plan`.
 pub(super) async fn admit(
     context: &Context,
-    (groups, path): (&[String], &FsPath),
+    (groups, path, right): (&[String], &FsPath, Right),
     apply: bool,
     plan: &mut KeyPlan,
 ) -> Result<(), Error> {
-    let (client, itself) = (&context.client, FsPath::root());
+    let (client, itself, writes) = (&context.client, FsPath::root(), right >= Right::Write);
     let filter = AttributeFilter::computed(&[Computed::Revision], ACL_ATTRIBUTES.into_iter().chain([WINDOWS_ACL]));
     let top = client.resolve(path).await?.1.ino;
     let top = client.at(top).stat(&itself, filter.clone()).await?;
@@ -42,9 +42,14 @@ pub(super) async fn admit(
         let (names, is_directory) = (client.at(found.entry.ino), found.entry.is_directory());
         if after.is_none() {
             let (old, is_top) = (Permissions::of(&found), found.entry.ino == top.entry.ino);
-            let admitted = groups.iter().filter(|group| is_top || old.shows_to(group));
+            let admitted = groups
+                .iter()
+                .filter(|group| is_top || old.shows_to(group, is_directory));
             let mut new = old.clone();
-            match admitted.inspect(|group| new.admit_team(group, is_directory)).count() {
+            match admitted
+                .inspect(|group| new.admit_team(group, is_directory, writes))
+                .count()
+            {
                 0 => {
                     private += 1;
                     continue;
@@ -68,8 +73,9 @@ pub(super) async fn admit(
         }
     }
     let (team, [changed_text, private_text]) = (groups.join(", "), [changed, private].map(|n| text::count(n, "entry")));
+    let verb = if writes { "change" } else { "read" };
     plan.changes
-        .extend((changed > 0).then(|| format!("let {team} change {changed_text} at {path}, and all new ones")));
+        .extend((changed > 0).then(|| format!("let {team} {verb} {changed_text} at {path}, and all new ones")));
     plan.warnings
         .extend((private > 0).then(|| format!("{team} cannot read {private_text} in {path}; that stays as it is")));
     Ok(())

@@ -116,7 +116,8 @@ versions and the trash of the directories above it. This lasts until you withdra
 directory leaves its path.
 
 With --team, the groups also get ACLs on the directory, on all in it that they can read, and on all
-that is created there. Withdrawing the grant leaves those ACLs in place.
+that is created there. New entries are closed to everybody else. Withdrawing the grant leaves those
+ACLs in place.
 
 Examples:
   # Show what two keys would gain
@@ -135,8 +136,8 @@ pub(crate) struct KeyGrant {
     /// Also allow reading the directory's past in snapshots and versions that belong to a parent
     #[arg(long)]
     pub(crate) history: bool,
-    /// Also let the members of these groups change each other's files
-    #[arg(long, conflicts_with = "read")]
+    /// Also give these groups that right to the files, whoever owns them
+    #[arg(long)]
     pub(crate) team: bool,
     #[command(flatten)]
     pub(crate) applying: Applying,
