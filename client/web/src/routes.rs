@@ -243,10 +243,16 @@ async fn change(console: &Console, request: &Request, files: &Files) -> Result<R
         }
         "restore" => {
             let (to, seen) = (request.optional("to")?, request.optional("seen")?);
-            done(
-                &Box::pin(files.restore((path, source(request)?), to, seen)).await?,
-                "restored",
-            )
+            match Box::pin(files.restore((path, source(request)?), to, seen)).await? {
+                Ok(target) => done(&target, "restored"),
+                Err(preview) => {
+                    let frame = Frame::new(console, Some(files), request);
+                    response::page(
+                        StatusCode::CONFLICT,
+                        pages::confirm::restore(&frame, request, path, &preview),
+                    )
+                }
+            }
         }
         "share" => response::redirect(&format!(
             "/links?done=shared#{}",

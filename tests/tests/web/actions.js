@@ -109,7 +109,8 @@ main(async () => {
   await put("/lab/to/unseen", "unseen");
   const unseen = await tree("/lab/to");
   await button("Restore").click();
-  await shows("Somebody has just changed /lab/to");
+  await shows("Somebody has changed this since the last preview");
+  await page.getByRole("row", { name: "Remove unseen" }).waitFor();
   assert.equal((await ann.post("/restore/lab/.snapshot/monday/to")).status, 409);
   assert.deepEqual(await tree("/lab/to"), unseen);
   // Nobody removes a colleague's private folder in this way, or learns what is in it.
@@ -169,14 +170,18 @@ main(async () => {
   await shows("Deleted");
   await link("two").waitFor();
   assert.equal(await link("old").count(), 0);
+  await put("/lab/from/a", "newer");
+  assert.match((await ann.post("/restore/lab/.snapshot/monday/from/a")).text, /lost permanently/);
+  assert.equal(await gabion("cat", "/lab/from/a"), "newer");
 
   // A name that is unsafe on Windows displaces no other one in an archive.
-  const names = ["a\\b", "a_b", "(2) a_b", "a\\b\\", "a_b\\"];
+  const names = ["a\\b", "a_b", "(2) a_b", "a\\b\\", "a_b\\", "Note", "note", "caf\u00e9", "cafe\u0301"];
   for (const name of names) await put(`/lab/names/${name}`, name);
   fs.writeFileSync("names.zip", (await ann("/download/lab/names")).bytes);
   execFileSync("python3", ["-m", "zipfile", "-e", "names.zip", "unpacked"]);
   const unpacked = (name) => fs.readFileSync(`unpacked/names/${name}`, "utf8");
   assert.deepEqual(fs.readdirSync("unpacked/names").map(unpacked).sort(), names.toSorted());
+  assert.equal(new Set(fs.readdirSync("unpacked/names").map((name) => name.toLowerCase().normalize())).size, names.length);
   assert.deepEqual(["a_b", "(2) a_b"].map(unpacked), ["a_b", "(2) a_b"]);
 
   // An ended session offers a new one.

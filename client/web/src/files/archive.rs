@@ -15,6 +15,7 @@ use tokio_util::task::AbortOnDropHandle;
 use zip::write::{FullFileOptions, SimpleFileOptions, StreamWriter};
 use zip::{CompressionMethod, DateTime, ZipWriter};
 
+use super::listing::folded;
 use super::{Files, Found, filter, handle_below, is_regular};
 use crate::http::response::{self, Response};
 use crate::problem::{Problem, Result, if_present};
@@ -47,8 +48,8 @@ struct Archive {
     pending: Pending,
     sender: mpsc::Sender<io::Result<Bytes>>,
     omissions: String,
-    /// The paths that were made up for entries whose own names are unsafe.
-    substitutes: HashSet<String>,
+    /// The [`folded`] paths so far. On Windows and macOS, two that are equal in this form are the same file.
+    taken: HashSet<String>,
 }
 
 /// A directory that is still to be added.
@@ -103,10 +104,7 @@ impl Archive {
         name: &str,
         (reader, found, small): (FileReader, Metadata, Option<Bytes>),
     ) -> io::Result<()> {
-        if self.zip.start_file(name, options(&found)).is_err() {
-            self.omit(name, "another entry has the same name in the archive");
-            return Ok(());
-        }
+        self.zip.start_file(name, options(&found))?;
         let mut pieces = match small {
             Some(bytes) => stream::iter([Ok(bytes)]).boxed(),
             None => reader.stream().into_bytes_stream().boxed(),
@@ -161,7 +159,7 @@ impl Files {
             pending,
             sender,
             omissions: String::new(),
-            substitutes: HashSet::new(),
+            taken: HashSet::new(),
         };
         archive.zip.add_directory(&top.name, top_options)?;
         let is_taken = top.name.eq_ignore_ascii_case(OMISSIONS_NAME);
@@ -218,14 +216,13 @@ impl Files {
                     archive.omit(&name, "it is a symlink or a special file");
                 } else if !self.may(&found, READ | SEARCH) {
                     archive.omit(&name, "you may not open it");
-                } else if archive.zip.add_directory(&name, options(&found)).is_ok() {
+                } else {
+                    archive.zip.add_directory(&name, options(&found))?;
                     waiting.push(Directory {
                         handle,
                         name,
                         after: None,
                     });
-                } else {
-                    archive.omit(&name, "another entry has the same name in the archive");
                 }
             }
             let mut opened = stream::iter(files).buffered(AT_ONCE);
@@ -267,16 +264,15 @@ impl Files {
     ) -> Result<String> {
         let safe = harmless(name);
         let (mut candidate, mut number) = (safe.clone(), 1);
-        if safe == name {
-            return Ok(format!("{above}/{name}"));
-        }
         loop {
-            let is_free = match path.join(&candidate) {
-                Ok(sibling) => if_present(self.at(*base).stat(&sibling, filter()).await)?.is_none(),
-                Err(_) => true,
+            // A name that is made up must not be that of an entry which comes later.
+            let is_free = match path.join(&candidate).ok().filter(|_| candidate != name) {
+                Some(sibling) => if_present(self.at(*base).stat(&sibling, filter()).await)?.is_none(),
+                None => true,
             };
-            if is_free && archive.substitutes.insert(format!("{above}/{candidate}")) {
-                return Ok(format!("{above}/{candidate}"));
+            let whole = format!("{above}/{candidate}");
+            if is_free && archive.taken.insert(folded(&whole)) {
+                return Ok(whole);
             }
             number += 1;
             candidate = format!("({number}) {safe}");

@@ -6,6 +6,7 @@ use gabion_client::procedures::history::{self, EarlierState, History, HistoryEve
 use gabion_client::versions::VersionId;
 use gabion_client::{FsPath, Ino, Metadata, TrashRef};
 use gabion_protocol::permissions::{READ, SEARCH};
+use hyper::StatusCode;
 
 use super::listing::PAGE_LENGTH;
 use super::{Files, Found, beginning, filter};
@@ -107,7 +108,9 @@ impl Files {
     /// Returns the state `source` of the path of `found`, if the person may read it.
     pub(super) async fn earlier(&self, found: &Found, source: Source) -> Result<Metadata> {
         let in_trash = async |what| {
-            let removed = self.client.trash_entry(&what).await?;
+            let gone = "This is no longer in the trash. Somebody may have restored it already.";
+            let removed = if_present(self.client.trash_entry(&what).await)?;
+            let removed = removed.ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, gone))?;
             match removed.path == found.path {
                 true => Ok(self.at(removed.id.ino).stat(&FsPath::root(), filter()).await?),
                 false => Err(Problem::not_found(&found.path)),

@@ -72,7 +72,7 @@ pub(crate) struct Listing {
 }
 
 /// Returns `text` in a form that ignores letter case, and whether an accent is a character of its own as on macOS.
-fn folded(text: &str) -> String {
+pub(super) fn folded(text: &str) -> String {
     match text.is_ascii() {
         true => text.to_ascii_lowercase(),
         false => text.to_uppercase().chars().flat_map(char::to_lowercase).nfc().collect(),

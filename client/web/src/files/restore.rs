@@ -13,7 +13,7 @@ use crate::problem::{Problem, Result};
 /// The most changes that a preview names.
 const SHOWN_MAX: usize = 200;
 
-/// What the restore of a folder from a snapshot would do.
+/// What a restore would do.
 pub(crate) struct Preview {
     pub(crate) target: FsPath,
     /// The first changes. Those that remove or replace something come before the others.
@@ -35,8 +35,13 @@ fn fingerprint(plan: &Restore) -> u64 {
 }
 
 impl Files {
+    /// Describes the restore of the state in a snapshot to which `path` leads.
     pub(crate) async fn preview(&self, path: &FsPath, to: Option<FsPath>) -> Result<Preview> {
-        let plan = Box::pin(self.plan(path, Source::Present, to)).await?;
+        self.describe_plan(&Box::pin(self.plan(path, Source::Present, to)).await?)
+            .await
+    }
+
+    async fn describe_plan(&self, plan: &Restore) -> Result<Preview> {
         let target = self.find(plan.target()).await?;
         let mut steps = Vec::from_iter(plan.steps());
         steps.sort_by_key(|step| (step.act != Act::Remove, step.act != Act::Copy || !step.replaces()));
@@ -44,25 +49,25 @@ impl Files {
             changes: steps.into_iter().take(SHOWN_MAX).cloned().collect(),
             count: plan.steps().count(),
             is_permanent: plan.changes_present() && self.is_permanent([&target]).await?,
-            fingerprint: fingerprint(&plan),
+            fingerprint: fingerprint(plan),
             target: target.path,
         })
     }
 
     /// Restores the state `source` of `path`, or the state in a snapshot to which `path` leads. It goes `to` another path if the
-    /// entry has been renamed since. It removes nothing unless its steps are those of the preview with the fingerprint `seen`.
-    /// Returns where the entry is now.
+    /// entry has been renamed since. It removes nothing, and replaces nothing permanently, unless the person has `seen` the preview
+    /// with that fingerprint. Returns where the entry is now, or else the preview.
     pub(crate) async fn restore(
         &self,
         (path, source): (&FsPath, Source),
         to: Option<FsPath>,
         seen: Option<u64>,
-    ) -> Result<FsPath> {
+    ) -> Result<Result<FsPath, Preview>> {
         let plan = Box::pin(self.plan(path, source, to)).await?;
-        let (target, is_unseen) = (plan.target().clone(), seen != Some(fingerprint(&plan)));
+        let (target, preview) = (plan.target().clone(), self.describe_plan(&plan).await?);
         let removes = source == Source::Present && plan.steps().any(|step| step.act == Act::Remove);
-        if is_unseen && (seen.is_some() || removes) {
-            return Err(Problem::changed(&target));
+        if seen != Some(preview.fingerprint) && (seen.is_some() || removes || preview.is_permanent) {
+            return Ok(Err(preview));
         }
         let outcome = Box::pin(plan.apply(&Control::new())).await?.outcome;
         let (done, failed) = (outcome.succeeded, outcome.failures.len() as u64 + outcome.skipped);
@@ -73,7 +78,7 @@ impl Files {
             );
             Problem::from(error).after((done > 0).then_some(counts))
         })?;
-        Ok(target)
+        Ok(Ok(target))
     }
 
     async fn plan(&self, path: &FsPath, source: Source, to: Option<FsPath>) -> Result<Restore> {

@@ -47,14 +47,17 @@ pub(crate) fn restore(frame: &Frame<'_>, request: &Request, path: &FsPath, previ
             div {
                 h1 { (name(&title)) }
                 div.facts {
-                    span { "From the snapshot " b { (name(present_path(path).1.unwrap_or_default())) } }
+                    @if let Some(snapshot) = present_path(path).1 { span { "From the snapshot " b { (name(snapshot)) } } }
                     span { (count(preview.count as u64, "change")) }
                 }
             }
             (form(request, ("seen", &preview.fingerprint.to_string()), target, &button))
         }
+        @if request.text("seen").is_some() {
+            p.notice.past { (icon("alert")) "Somebody has changed this since the last preview, so nothing was restored. Please check again." }
+        }
         @if preview.count == 0 {
-            (parts::empty("check", "Nothing would change", "The folder is as it was in the snapshot."))
+            (parts::empty("check", "Nothing would change", "Everything is already as it was then."))
         } @else {
             @if preview.is_permanent {
                 p.notice.past { (icon("alert")) "The trash is turned off, so what is replaced or removed is lost permanently." }
