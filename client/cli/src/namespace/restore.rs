@@ -13,7 +13,7 @@ use crate::each::{each, finish};
 pub(crate) async fn from_snapshot(context: &Context, restore: SnapshotRestore) -> Result<(), Failure> {
     let (path, name) = (restore.of.directory.clone(), restore.of.name.clone());
     let options = Options::default().to(restore.to).delete(restore.delete);
-    let label = format!(" from {}", restore.of);
+    let label = format!(" from {}", text::printable(&restore.of.to_string()));
     run(
         context,
         &Source::Snapshot { path, name },

@@ -121,7 +121,7 @@ impl Old {
     /// Returns the copy in the trash that says which folder object it had, if any.
     pub(super) fn folder_copy(&self) -> Option<&Metadata> {
         let is_copy = self.found.entry.is_directory() && matches!(self.origin, Origin::Trash(_, Some(_)));
-        self.folder.as_deref().or(is_copy.then_some(&self.found))
+        self.folder.as_deref().or_else(|| is_copy.then_some(&self.found))
     }
 
     pub(super) fn is_version(&self) -> bool {

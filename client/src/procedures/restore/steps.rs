@@ -355,7 +355,7 @@ impl<'a> Planner<'a> {
             let hands_over = is_folder(&old.found)
                 && matches!(old.origin, Origin::Trash(..) | Origin::Opened(_))
                 && (of.replaces == Replaces::Everything || pair.gives_way || !is_folder(present));
-            let folder = old.folder_copy().or(hands_over.then_some(&old.found));
+            let folder = old.folder_copy().or_else(|| hands_over.then_some(&old.found));
             if let Some(folder) = folder.filter(|folder| is_other_folder(folder, present)) {
                 replace_folder(&mut wanted, folder);
             }

@@ -139,7 +139,7 @@ pub(crate) fn suspend_below(tx: &mut Tx<'_>, top: &FsPath, only_histories: bool)
     for (row, mut granted) in key::scan_prefix::<GrantedPathKey>(tx.rows(), &prefix, usize::MAX)? {
         let path = row.path()?;
         if history_of(&path)
-            .or((!only_histories).then_some(path))
+            .or_else(|| (!only_histories).then_some(path))
             .is_some_and(|directory| directory != *top)
         {
             for binding in granted.0.values_mut() {
