@@ -28,4 +28,7 @@ pub struct PastAccess {
     pub now: Vec<Guard>,
     /// Those among [`Self::now`] that are only above another hard link, and were so then too. They have withdrawn nobody's access.
     pub linked: Vec<Guard>,
+    /// The directories above the grants of a console's person that have changed since. The person may pass them, but a restore must
+    /// know that they have kept others out.
+    pub above_grants: Vec<Guard>,
 }

@@ -235,3 +235,25 @@ fn a_file_comes_back_private_if_a_directory_above_the_grant_has_opened() {
     let listed = ann.may(&cluster, "ls -l /teams/a");
     assert_eq!(listed.matches("rwx------").count(), 2, "{listed}");
 }
+
+#[test]
+fn a_file_comes_back_private_if_a_directory_above_the_grant_was_replaced() {
+    let cluster = Cluster::plan().masters(1).start();
+    let (ann, _) = two_teams(&cluster);
+    ann.may(&cluster, "upload - /teams/a/file");
+    for line in [
+        "chmod -R 755 /teams",
+        "chmod 700 /teams",
+        "snapshot create /@s",
+        "rm /teams/a/file",
+        "mv /teams /old",
+        "mkdir /teams",
+        "mv /old/a /teams/a",
+        "admin key grant ann /teams/a --manage --history --apply",
+    ] {
+        operate(&cluster, line);
+    }
+    ann.may(&cluster, "snapshot restore /teams/a/file@s");
+    let listed = ann.may(&cluster, "ls -l /teams/a");
+    assert!(listed.contains("rwx------"), "{listed}");
+}

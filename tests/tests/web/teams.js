@@ -5,7 +5,7 @@
 const assert = require("node:assert/strict");
 const { execFileSync, spawnSync } = require("node:child_process");
 const fs = require("node:fs");
-const { gabion, main, signIn, startWithProvider } = require("./harness.js");
+const { gabion, main, put, signIn, startWithProvider } = require("./harness.js");
 
 const [lab, art] = process.env.MOUNTS.split(":");
 // Every Debian or RHEL machine has these users, each with a group of the same name.
@@ -116,6 +116,16 @@ main(async () => {
   for (const state of ["enable", "suspend"]) await gabion("versions", state, "/lab/suspended");
   for (const body of ["1", "2"]) await daemon("/upload/lab/suspended/f?length=1&replace", { method: "POST", body });
   assert.equal((await daemon((await daemon("/history/lab/suspended/f")).text.match(/"(\/download[^"]*trash[^"]*)"/)[1])).text, "1");
+
+  // A person passes a private directory above their grant, but their restore publishes nothing that it has protected.
+  await put("/outer/inner/f", "secret");
+  await gabion("chmod", "700", "/outer");
+  await gabion("admin", "key", "grant", "web/daemon", "/outer/inner", "--write", "--apply");
+  await gabion("chown", "-R", "daemon", "/outer/inner");
+  await gabion("rm", "/outer/inner/f");
+  await gabion("chmod", "755", "/outer");
+  await daemon.post((await daemon("/history/outer/inner")).text.match(/"(\/restore[^"]*)"/)[1]);
+  assert.match(await gabion("list", "-l", "/outer/inner"), /rw-------/);
 
   // A grant of the history shows the snapshots from above, and only somebody who may change a file shares it.
   execFileSync("sh", ["-ec", "echo then >old; chown bin old; sync old"], { cwd: `${lab}/lab` });

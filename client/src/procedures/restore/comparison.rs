@@ -151,7 +151,7 @@ impl Old {
         let past = self.found.past.iter();
         let then = past
             .clone()
-            .flat_map(|past| &past.then)
+            .flat_map(|past| past.then.iter().chain(&past.above_grants))
             .map(|guard| (guard, !self.is_version()));
         let now = past
             .flat_map(|past| past.now.iter().filter(|guard| !past.linked.contains(guard)))

@@ -12,7 +12,7 @@ use gabion_protocol::path::FsPath;
 use gabion_protocol::permissions::{Guard, PastAccess, WINDOWS_ACL};
 
 use super::{Place, ReadError};
-use crate::access::{inodes, paths};
+use crate::access::{inodes, past, paths};
 use crate::history::trail::{self, Closed};
 use crate::history::{self, last_states, lookup};
 use crate::namespace::snapshot_search::Trace;
@@ -40,6 +40,7 @@ pub(super) struct Sides {
     then: Closed,
     now: Closed,
     linked: Vec<Guard>,
+    above_grants: Vec<Guard>,
 }
 
 /// Returns who may read `place`, to which the absolute `path` has led. Returns `None` if it belongs to the present.
@@ -66,10 +67,20 @@ pub fn of_path(rows: &dyn Rows, path: &FsPath, place: &Place) -> Result<Option<B
     let top = trace.snapshot(rows, names.next().unwrap_or_default())?;
     let top = top.ok_or_else(|| Refusal::NotFound { path: path.clone() })?;
     let (mut directories, mut ino, mut way) = (Vec::new(), top.ino, top.way);
+    let names = Vec::from_iter(names);
+    let mut above = Vec::from_iter(
+        std::iter::successors(Some(path.clone()), |path| Some(path.parent_and_name()?.0))
+            .skip(1)
+            .take(names.len()),
+    );
     for name in names {
         let entry = DentryKey::new(ino, name);
         // The reader checks the directories on the way, but it cannot examine those above its grants in a snapshot.
-        directories.extend((inodes::reach(rows, ino)? != Reach::Ancestor).then_some(ino));
+        if let Some(stored) = above.pop()
+            && (paths::reach(rows, stored.as_str()) == Reach::Inside || past::reach(rows, &stored)? == Reach::Inside)
+        {
+            directories.push(ino);
+        }
         ino = history::require(rows, &entry, Some(at))?.ino;
         way.push(entry);
     }
@@ -268,10 +279,19 @@ impl Sides {
         subject: Ino,
     ) -> Result<Self, RowsError> {
         let own = trail::guard(rows, place.ino, &place.inode, place.at)?;
-        let mut visible = Vec::new();
+        let (mut visible, mut above_grants) = (Vec::new(), Vec::new());
+        let is_person = rows
+            .rights()
+            .is_some_and(|rights| split_delegate(&rights.key).is_some());
         for (ino, guard) in then.unwrap_or_else(|| unknown(&own.owner)) {
-            if !is_passed(rows, ino, &guard)? {
-                visible.push((ino, guard));
+            // A mount enforces the present permissions above its grants itself, and a console lets its people pass there.
+            let is_above = inodes::reach(rows, ino)? == Reach::Ancestor;
+            if is_above && trail::guard(rows, ino, &key::require(rows, &InodeKey(ino))?, None)? == guard {
+                continue;
+            }
+            match is_above && is_person {
+                true => above_grants.push(guard),
+                false => visible.push((ino, guard)),
             }
         }
         let (entries, then, now) = (Vec::new(), visible, Vec::new());
@@ -281,6 +301,7 @@ impl Sides {
             then,
             now,
             linked: Vec::new(),
+            above_grants,
         };
         let present = match key::get(rows, &InodeKey(subject))? {
             Some(mut inode) if inode.has_several_names() => {
@@ -479,6 +500,7 @@ impl Sides {
             then: guards(self.then),
             now: guards(self.now),
             linked: distinct(self.linked),
+            above_grants: distinct(self.above_grants),
         };
         Box::new(match encode(&access).len() <= 3 * trail::GUARDS_BYTES_MAX {
             true => access,
@@ -492,19 +514,6 @@ impl Sides {
 
 fn is_live(inode: &Inode) -> bool {
     inode.has_name() && !inode.is_old_version()
-}
-
-/// Returns whether the reader of `rows` need not check the former `guard` of a `directory` above its grants. A console lets its people
-/// pass there. A mount enforces the present permissions itself, unless it begins further down, so it needs only those that have changed.
-fn is_passed(rows: &dyn Rows, directory: Ino, guard: &Guard) -> Result<bool, RowsError> {
-    if inodes::reach(rows, directory)? != Reach::Ancestor {
-        return Ok(false);
-    }
-    let is_person = rows
-        .rights()
-        .is_some_and(|rights| split_delegate(&rights.key).is_some());
-    let inode = key::require(rows, &InodeKey(directory))?;
-    Ok(is_person || trail::guard(rows, directory, &inode, None)? == *guard)
 }
 
 /// Returns the paths that `way` stands for now, from each of its names that another entry has taken. It led to `ino` in a snapshot.
