@@ -108,7 +108,7 @@ main(async () => {
 
   // A file comes back with its removed directory, and suspended versioning loses no replaced file.
   const { daemon } = browsers;
-  execFileSync("sh", ["-ec", "mkdir -m 777 own own/d suspended; echo mine >own/d/f; chown daemon own/d/f; sync own/d/f"], { cwd: `${lab}/lab` });
+  execFileSync("sh", ["-ec", "mkdir -m 777 own own/d suspended; echo mine >own/d/f; chown bin own/d/f; sync own/d/f"], { cwd: `${lab}/lab` });
   await gabion("rm", "/lab/own/d/f");
   await gabion("rm", "--now", "-r", "/lab/own/d");
   await daemon.post((await daemon("/history/lab/own")).text.match(/"(\/restore[^"]*)"/)[1]);

@@ -1,22 +1,24 @@
 //! Remembers the permissions of a directory that is deleted permanently while the trash has files from it.
 //!
 //! A gateway does that to a directory whose last object it has removed, and so does `rm --now`. A restore of those files creates the
-//! directory again, and would otherwise have to make it private.
+//! directory again, and would otherwise have to make it private. Its permissions also decide who may read them.
 //!
 //! Invariant: each [`RemovedDirectory`] has one [`DirectoryExpiryKey`], and [`NextDirectoryExpiry`] is the earliest of those.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::path::FsPath;
+use gabion_protocol::permissions::{ACCESS_ACL, Guard};
 
 use crate::access::past;
 use crate::migrate::empty_directories;
 use crate::migrate::levels::Added;
 use crate::store::key::{
-    self, AttributesKey, DirectoryExpiryKey, Inode, Key as _, KeyOnly, NextDirectoryExpiry, NextDirectoryExpiryKey,
-    RemovedDirectory, RemovedDirectoryKey, Revision, TrashPathKey, TrashTermsKey,
+    self, AttributesKey, DirectoryExpiryKey, Inode, Key as _, KeyOnly, LastState, NextDirectoryExpiry,
+    NextDirectoryExpiryKey, RemovedDirectory, RemovedDirectoryKey, Revision, TrashPathKey, TrashTermsKey,
 };
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::Tx;
@@ -42,6 +44,8 @@ pub(super) fn remember(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, inode: &Inode) 
         attributes: tx.get(&AttributesKey(ino))?.unwrap_or_default().without_s3(),
         removed_ms: tx.client_clocks().wall_ms,
         created_ms: inode.modified_ms,
+        ino,
+        parent: inode.place().map(|(parent, _)| parent),
     };
     tx.put(&row, &directory);
     let deadline = tx.now().plus(keep_ms);
@@ -75,6 +79,25 @@ pub(crate) fn first_since(
         }
     }
     Ok(None)
+}
+
+/// Returns the last states of the directories that were removed from above `path`.
+pub(crate) fn above(rows: &dyn Rows, path: &FsPath) -> Result<BTreeMap<Ino, LastState>, RowsError> {
+    let mut states = BTreeMap::new();
+    for path in std::iter::successors(Some(path.clone()), |path| Some(path.parent_and_name()?.0)).skip(1) {
+        let prefix = RemovedDirectoryKey::prefix(path.clone());
+        for (_, mut removed) in key::scan_prefix::<RemovedDirectoryKey>(rows, &prefix, LIST_PAGE_MAX)? {
+            let guard = Guard {
+                mode: removed.mode,
+                acl: removed.attributes.extended.remove(ACCESS_ACL),
+                owner: removed.attributes.owner,
+                group: removed.attributes.group,
+            };
+            let place = removed.parent.zip(path.name().map(str::to_owned));
+            states.insert(removed.ino, LastState { guard, place });
+        }
+    }
+    Ok(states)
 }
 
 /// Forgets at most `limit` directories that have expired, and returns whether more are due.

@@ -1,6 +1,6 @@
 //! Collects the permissions that decide who may read an earlier state. [`PastAccess::allows`] makes the decision.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_protocol::access::Reach;
 use gabion_protocol::ids::Ino;
@@ -15,6 +15,7 @@ use super::{Place, ReadError};
 use crate::access::{inodes, past, paths};
 use crate::history::trail::{self, Closed};
 use crate::history::{self, last_states, lookup};
+use crate::namespace::removed_directories;
 use crate::namespace::snapshot_search::Trace;
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::store::key::{
@@ -422,7 +423,7 @@ impl Sides {
         };
         let (mut above, mut is_outside) = ((ino == Ino::ROOT).then(Vec::new), false);
         if let Some(place) = place.clone().filter(|_| ino != Ino::ROOT)
-            && let Some((directories, path)) = directories_above(rows, place)?
+            && let Some((directories, path)) = directories_above_kept(rows, ino, place)?
         {
             is_outside = paths::reach(rows, &path) != Reach::Inside;
             above = (!is_outside).then_some(directories);
@@ -745,9 +746,30 @@ fn newest_version(rows: &dyn Rows, version: &Inode) -> Result<Option<Ino>, RowsE
 
 /// Returns the closed directories above a name. Removed ones count with their last permissions and places. Also returns the path of
 /// the name. Returns `None` if one of them is unknown.
-fn directories_above(
+fn directories_above(rows: &dyn Rows, place: (Ino, String)) -> Result<Option<(Closed, String)>, RowsError> {
+    directories_above_with(rows, place, BTreeMap::new())
+}
+
+/// As [`directories_above`], for the `place` of `ino`. If that is in the trash, the trash also remembers its deleted directories.
+fn directories_above_kept(
+    rows: &dyn Rows,
+    ino: Ino,
+    place: (Ino, String),
+) -> Result<Option<(Closed, String)>, RowsError> {
+    let found = directories_above(rows, place.clone())?;
+    if found.is_none()
+        && key::get(rows, &InodeKey(ino))?.is_some()
+        && let Some((removal, _)) = removal_of(rows, &Place::read(rows, ino, None)?)?
+    {
+        return directories_above_with(rows, place, removed_directories::above(rows, &removal.path)?);
+    }
+    Ok(found)
+}
+
+fn directories_above_with(
     rows: &dyn Rows,
     (mut directory, name): (Ino, String),
+    mut removed: BTreeMap<Ino, LastState>,
 ) -> Result<Option<(Closed, String)>, RowsError> {
     // Each directory comes with the name in it that leads down.
     let (mut chain, mut below) = (Vec::new(), name);
@@ -759,6 +781,7 @@ fn directories_above(
                 (guard.transpose()?, place)
             }
             None => last_states::remembered(rows, &LastStateKey(directory))?
+                .or_else(|| removed.remove(&directory))
                 .map_or((None, None), |LastState { guard, place }| {
                     (trail::is_closed(guard.mode).then_some(guard), place)
                 }),

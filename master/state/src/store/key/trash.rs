@@ -110,6 +110,10 @@ pub struct RemovedDirectory {
     pub removed_ms: i64,
     /// The time of its creation, or the modification time that a program has set since. Its entries do not change this.
     pub created_ms: i64,
+    /// Its inode.
+    pub ino: Ino,
+    /// The directory that it was in, if that is known.
+    pub parent: Option<Ino>,
 }
 
 /// The state time at which the first [`RemovedDirectory`] expires. The row exists as long as one of those does.
