@@ -127,6 +127,9 @@ document.addEventListener("submit", (event) => {
   else sentAt = event.timeStamp;
 });
 
+// During an upload the browser asks first, and the person may stay.
+addEventListener("beforeunload", (event) => setTimeout(() => event.defaultPrevented && (sentAt = -Infinity)));
+
 // The browser can bring a page back without asking the console, even after a sign-out.
 addEventListener("pageshow", ({ persisted }) => persisted && location.reload());
 

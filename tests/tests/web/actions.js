@@ -96,6 +96,19 @@ main(async () => {
   await shows("Restored.");
   assert.deepEqual(await tree("/lab/to"), trashed);
 
+  // A folder that was only renamed is not called deleted, and one that has gone with its last file is.
+  for (const top of ["/lab/plain", "/lab/kept"]) {
+    for (const path of ["a/x", "a/y", "gone/1", "gone/2"]) await put(`${top}/t/${path}`, path);
+    await gabion("rm", `${top}/t/a/x`);
+    await gabion("mv", `${top}/t/a`, `${top}/t/b`);
+    await gabion("rm", `${top}/t/gone/1`, `${top}/t/gone/2`);
+    await gabion("rm", "--now", "-r", `${top}/t/gone`);
+    const { text } = await ann(`/history${top}/t`);
+    assert.deepEqual(text.match(/[^"]*\?last-removal/g), [`/restore${top}/t/gone?last-removal`]);
+    await ann.post(`/restore${top}/t/gone?last-removal`);
+    assert.deepEqual(await tree(`${top}/t/gone`), { 1: "gone/1", 2: "gone/2" });
+  }
+
   // A folder returns to its snapshot after a preview, but not if it has gained something that the preview has not shown.
   await gabion("snapshot", "create", "/lab@monday");
   await put("/lab/to/b", "changed");
@@ -148,6 +161,13 @@ main(async () => {
   assert.match((await ann("/files/lab/small")).text, /20 MiB for unfinished uploads/);
   await page.locator("#upload-cancel").click();
   await shows("Uploaded 0 files");
+  // That also holds for one that would replace a file, in a folder that has been renamed meanwhile.
+  await put("/lab/small/inner/e", "e");
+  const prepare = (more) => ann.post(`/prepare/lab/small/inner/e?length=${20 << 20}&${more}`);
+  await prepare("replace");
+  await gabion("mv", "/lab/small/inner", "/lab/small/moved");
+  await prepare("restart");
+  assert.doesNotMatch((await ann("/files/lab/small")).text, /unfinished|inner/);
   held = Promise.withResolvers();
   await page.locator("#pick-files").setInputFiles("two");
   const route = await held.promise;
@@ -186,6 +206,7 @@ main(async () => {
 
   // An ended session offers a new one.
   await page.context().clearCookies({ name: "gabion-session" });
+  await page.waitForLoadState();
   await button("New folder").click();
   await page.getByLabel("Name", { exact: true }).fill("late\n");
   await confirm("Create").click();
@@ -195,6 +216,7 @@ main(async () => {
   await link("two").waitFor();
 
   // After a sign-out, Back shows a prompt, and the provider must ask who is there.
+  await page.waitForLoadState();
   await button("Sign out").click();
   assert.ok((await link("Sign out there too").getAttribute("href")).startsWith(`${issuer}/session/end?client_id=gabion`));
   await inspect(page, "signed-out");

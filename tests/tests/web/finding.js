@@ -103,6 +103,7 @@ main(async () => {
   await link("lab").click();
   await link("big").waitFor();
   const search = async (text) => {
+    await page.waitForLoadState();
     await page.getByLabel("Search this folder").fill(text);
     await Promise.all([page.waitForURL(/search=/), page.keyboard.press("Enter")]);
   };

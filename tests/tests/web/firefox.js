@@ -20,7 +20,8 @@ main(async () => {
 
   // No name resolves, so the browser can reach only the addresses that the test gives it.
   const extraPrefsFirefox = { "network.dns.disabled": true, "network.trr.mode": 5, "network.connectivity-service.enabled": false };
-  const browser = await puppeteer.launch({ browser: "firefox", executablePath: "/usr/bin/firefox-esr", extraPrefsFirefox, timeout: 0 });
+  fs.writeFileSync("firefox", '#!/bin/sh\nexec setpriv --pdeathsig KILL firefox-esr "$@"\n', { mode: 0o755 });
+  const browser = await puppeteer.launch({ browser: "firefox", executablePath: path.resolve("firefox"), extraPrefsFirefox, timeout: 0 });
   const page = await browser.newPage();
   page.setDefaultTimeout(120_000);
   page.on("pageerror", (error) => assert.fail(error));

@@ -125,6 +125,7 @@ const controls = (page) => ({
 async function inspect(page, name) {
   // If the script runs out of time, these lines show whether it was slow or stuck.
   console.error(`${process.uptime().toFixed()} s: ${name}`);
+  await page.waitForLoadState();
   await page.evaluate(require("axe-core").source);
   const looks = [[380, "dark"], ...(SCREENSHOTS ? [[380, "light"], [1200, "dark"]] : []), [1200, "light"]];
   for (const [width, colorScheme] of looks) {

@@ -104,7 +104,11 @@ impl Client {
     }
 
     /// Returns the mode and the attributes of the directory that was at `path` at the time `at_ms`, if the masters know them.
-    pub(crate) async fn former_directory(
+    ///
+    /// # Errors
+    /// Any error of reaching the masters ([`Error`]).
+    #[doc(hidden)]
+    pub async fn former_directory(
         &self,
         path: &FsPath,
         kept_in: crate::KeptIn,

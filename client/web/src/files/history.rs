@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_client::procedures::history::{self, EarlierState, History, HistoryEvent, Store};
 use gabion_client::versions::VersionId;
-use gabion_client::{FsPath, Ino, Metadata, TrashRef};
+use gabion_client::{FsPath, Ino, KeptIn, Metadata, TrashRef};
 use gabion_protocol::permissions::{READ, SEARCH};
 use hyper::StatusCode;
 
@@ -46,33 +46,34 @@ pub(crate) struct HistoryPage {
 }
 
 impl Files {
-    /// Returns a page of the history of `found`. What was deleted in a folder that is gone takes a single line.
+    /// Returns a page of the history of `found`. What was deleted in a folder that was then deleted itself takes a single line.
     pub(crate) async fn history_page(&self, found: &Found, number: usize) -> Result<HistoryPage> {
         let mut history = self.history(found).await?;
         let (start, mut lines) = (number.saturating_mul(PAGE_LENGTH), Vec::new());
-        let (mut depths, mut listed) = (BTreeMap::new(), BTreeSet::new());
+        let end = start.saturating_add(PAGE_LENGTH);
+        let (mut folders, mut listed, mut renamed) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
         for state in std::mem::take(&mut history.states) {
-            if lines.len() > start.saturating_add(PAGE_LENGTH) {
+            if lines.len() > end {
                 break;
             }
             let (present, mut folder) = (history.present_path(&state), None);
             let is_deleted = state.event == HistoryEvent::Removed && present == state.path;
+            if state.event == HistoryEvent::Renamed {
+                renamed.extend((1..state.path.names().count()).map(|depth| beginning(&state.path, depth)));
+            }
             if let Some((parent, _)) = present
                 .parent_and_name()
                 .filter(|_| is_deleted && state.below.len() > 1)
             {
-                // The depth of the first name that does not exist. It is the depth of the parent's entries if all do.
-                if !depths.contains_key(&parent) {
-                    let way = if_present(self.find(&parent).await)?;
-                    depths.insert(parent.clone(), way.map_or(usize::MAX, |way| way.chain.len()));
+                if !folders.contains_key(&parent) {
+                    folders.insert(parent.clone(), self.deleted_folder(found, &parent, &state).await?);
                 }
-                let depth = depths[&parent].max(found.path.names().count() + 1);
-                folder = (depth <= parent.names().count()).then(|| beginning(&parent, depth));
+                folder = folders[&parent].clone().filter(|folder| !renamed.contains(folder));
             }
             if is_deleted
-                && state.metadata.entry.is_directory()
                 && folder.is_none()
-                && !matches!(state.store, Store::Version(_))
+                && state.metadata.entry.is_directory()
+                && matches!(state.store, Store::Trash(_))
             {
                 listed.insert(present.clone());
             }
@@ -81,11 +82,30 @@ impl Files {
             }
         }
         Ok(HistoryPage {
-            has_more: lines.len() > start.saturating_add(PAGE_LENGTH),
+            has_more: lines.len() > end,
             lines: lines.into_iter().skip(start).take(PAGE_LENGTH).collect(),
             number,
             is_cut: history.is_cut,
         })
+    }
+
+    /// Returns the highest folder below `top` on the way to `parent` that was deleted after `state`, which was in there.
+    async fn deleted_folder(&self, top: &Found, parent: &FsPath, state: &EarlierState) -> Result<Option<FsPath>> {
+        // This is the depth of the first name that does not exist.
+        let depth = if_present(self.find(parent).await)?.map_or(usize::MAX, |way| way.chain.len());
+        let depth = depth.max(top.path.names().count() + 1);
+        if depth > parent.names().count() {
+            return Ok(None);
+        }
+        let kept_in = if matches!(state.store, Store::Version(_)) {
+            KeptIn::Versions
+        } else {
+            KeptIn::Trash
+        };
+        // A folder that was only renamed has left no record.
+        let folder = beginning(parent, depth);
+        let former = if_present(self.client.former_directory(&folder, kept_in, state.time_ms).await)?;
+        Ok(former.flatten().map(|_| folder))
     }
 
     /// Returns the history of the path of `found`, where nothing need be now.

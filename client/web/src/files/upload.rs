@@ -63,10 +63,15 @@ impl Files {
     /// Describes what is stored of a file, or the file that is in its way, with the digest of the piece that begins at the parameter
     /// `from`. With the parameter `restart`, the stored part is discarded.
     pub(crate) async fn prepare_upload(&self, request: &Request) -> Result<Response> {
-        let (upload, from) = (Upload::of(request)?, request.optional("from")?.unwrap_or(0));
+        let (mut upload, from) = (Upload::of(request)?, request.optional("from")?.unwrap_or(0));
         let target = self.find(&upload.path).await?;
-        let restarts = request.text("restart").is_some();
-        if let Some(length) = upload.obstacle(&target).filter(|_| !restarts) {
+        if request.text("restart").is_some() {
+            // This stores nothing, so it does not matter what has become of the place.
+            upload.options = upload.options.replace(true).parents(true);
+            self.resume(&upload).await?.0.abort().await?;
+            return Ok(response::json(StatusCode::OK, &json!({})));
+        }
+        if let Some(length) = upload.obstacle(&target) {
             if length != upload.length || !self.may(target.entry()?, gabion_protocol::permissions::READ) {
                 return Ok(conflict(length, None));
             }
@@ -77,9 +82,7 @@ impl Files {
         self.replacement(&target)?;
         let (mut writer, offset) = self.resume(&upload).await?;
         let mut stored = None;
-        if restarts {
-            writer.abort().await?;
-        } else if let Some(reader) = Box::pin(writer.stored()).await? {
+        if let Some(reader) = Box::pin(writer.stored()).await? {
             stored = Some(self.describe(&reader, upload_id(&writer), offset, from).await?);
         }
         Ok(response::json(StatusCode::OK, &json!({"stored": stored})))

@@ -13,8 +13,8 @@ fn rows(text: &str, is_cut: bool) -> (Vec<csv::StringRecord>, bool) {
         reader.from_reader(text.as_bytes()).into_records().flatten()
     };
     // Spreadsheets separate with a semicolon wherever the comma is the decimal sign.
-    let columns = |delimiter: &u8| read(*delimiter).take(ROWS_MAX).filter(|row| row.len() > 1).count();
-    let delimiter = [b',', b';', b'\t'].into_iter().max_by_key(columns).unwrap_or(b',');
+    let columns = |delimiter: &u8| read(*delimiter).take(ROWS_MAX).take_while(|row| row.len() > 1).count();
+    let delimiter = b",;\t".iter().copied().max_by_key(columns).unwrap_or(b',');
     let mut rows = Vec::from_iter(read(delimiter).take(ROWS_MAX + 1));
     let is_cut = is_cut || rows.len() > ROWS_MAX;
     rows.truncate(rows.len().saturating_sub(is_cut.into()));
@@ -53,6 +53,7 @@ mod tests {
             let (rows, is_whole) = rows(text, false);
             assert!(is_whole && rows == [vec!["a", "b"], vec!["1,5", "x"]], "{text:?}");
         }
+        assert_eq!(rows("price\n1,5\n", false).0[1], vec!["1,5"]);
         let (cut, is_whole) = rows("a,b\n1,2\n3,4", true);
         assert_eq!((cut.len(), is_whole), (2, false));
     }

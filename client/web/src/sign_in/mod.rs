@@ -101,14 +101,10 @@ impl Console {
             }
         };
         // The provider may still know the person who has signed out, and would send them straight back.
-        let asking = match request
-            .cookie(&self.cookie_name(SIGNED_OUT))
-            .filter(|value| !value.is_empty())
-        {
-            Some(_) if request.text("sign-in").is_some() => Asking::Afresh,
-            Some(_) => return Err(signed_out("You have signed out. Sign in again to see this page.")),
-            None => Asking::Offline,
-        };
+        let is_afresh = self.has_signed_out(request);
+        if is_afresh && request.text("sign-in").is_none() {
+            return Err(signed_out("You have signed out. Sign in again to see this page."));
+        }
         // A route that begins with a slash or a backslash could lead to another host.
         let is_page = matches!(request.route().0, "files" | "history" | "download" | "links");
         let wanted = request
@@ -117,12 +113,29 @@ impl Console {
             .path_and_query()
             .map(ToString::to_string)
             .filter(|url| is_page && url.len() <= RETURN_BYTES_MAX);
-        self.send_to(provider, wanted.unwrap_or_else(|| "/".to_owned()), asking)
-            .await
+        self.send_to(
+            provider,
+            wanted.unwrap_or_else(|| "/".to_owned()),
+            Asking::Offline,
+            is_afresh,
+        )
+        .await
     }
 
-    async fn send_to(&self, provider: &Provider, return_to: String, asking: Asking) -> Result<Response> {
-        let (address, attempt) = provider.begin(return_to, asking).await?;
+    fn has_signed_out(&self, request: &Request) -> bool {
+        request
+            .cookie(&self.cookie_name(SIGNED_OUT))
+            .is_some_and(|value| !value.is_empty())
+    }
+
+    async fn send_to(
+        &self,
+        provider: &Provider,
+        return_to: String,
+        asking: Asking,
+        is_afresh: bool,
+    ) -> Result<Response> {
+        let (address, attempt) = provider.begin(return_to, asking, is_afresh).await?;
         let mut response = response::redirect(&address);
         let sealed = self
             .records
@@ -147,14 +160,17 @@ impl Console {
             signed_out("The sign-in has taken too long, or has begun in another browser or at another address.")
         })?;
         if let Some(asking) = request.text("error").and_then(|error| attempt.after_error(error)) {
-            return self.send_to(provider, attempt.return_to, asking).await;
+            // The provider may not have asked who this is yet.
+            return self
+                .send_to(provider, attempt.return_to, asking, self.has_signed_out(request))
+                .await;
         }
         if let Some(error) = request.text("error_description").or_else(|| request.text("error")) {
             return Err(signed_out(&format!("The provider has refused the sign-in: {error}")));
         }
         let confirmed = match provider.finish(&attempt, request.required("code")?).await? {
             Finished::Confirmed(confirmed) => confirmed,
-            Finished::Again(asking) => return self.send_to(provider, attempt.return_to, asking).await,
+            Finished::Again(asking) => return self.send_to(provider, attempt.return_to, asking, false).await,
         };
         let (person, subject) = (confirmed.person.clone(), confirmed.account.subject.clone());
         let until_ms = self.records.end_after(SESSION_MS).ok_or_else(Problem::clocks_differ)?;

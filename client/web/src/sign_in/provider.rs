@@ -13,12 +13,14 @@ use gabion_protocol::messages::master::ProviderAccount;
 use gabion_protocol::process::wall_ms;
 use gabion_protocol::text_file;
 use hyper::StatusCode;
-use openidconnect::core::{CoreAuthPrompt, CoreAuthenticationFlow, CoreClient, CoreGenderClaim, CoreTokenResponse};
+use openidconnect::core::{
+    self, CoreAuthPrompt, CoreAuthenticationFlow, CoreClient, CoreGenderClaim, CoreTokenResponse,
+};
 use openidconnect::{
-    AdditionalClaims, AsyncHttpClient, AuthType, AuthorizationCode, ClientId, ClientSecret, CsrfToken,
-    EndpointMaybeSet, EndpointNotSet, EndpointSet, HttpRequest, HttpResponse, IssuerUrl, LogoutRequest, Nonce,
-    OAuth2TokenResponse as _, PkceCodeChallenge, PkceCodeVerifier, ProviderMetadataWithLogout as Description,
-    RedirectUrl, RefreshToken, Scope, SubjectIdentifier, TokenResponse as _, UserInfoClaims,
+    AdditionalClaims, AdditionalProviderMetadata, AsyncHttpClient, AuthType, AuthorizationCode, ClientId, ClientSecret,
+    CsrfToken, EndpointMaybeSet, EndpointNotSet, EndpointSet, HttpRequest, HttpResponse, IssuerUrl, Nonce,
+    OAuth2TokenResponse as _, PkceCodeChallenge, PkceCodeVerifier, ProviderMetadata, RedirectUrl, RefreshToken, Scope,
+    SubjectIdentifier, TokenResponse as _, UserInfoClaims,
 };
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -41,6 +43,29 @@ const EXPIRY_CODES: [i64; 10] = [
     50_055, 50_072, 50_074, 50_076, 50_078, 50_079, 50_158, 70_008, 70_043, 700_082,
 ];
 
+/// The library's own type for this refuses the whole description if the address is not valid.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct SignOut {
+    end_session_endpoint: Option<String>,
+}
+
+impl AdditionalProviderMetadata for SignOut {}
+
+type Description = ProviderMetadata<
+    SignOut,
+    core::CoreAuthDisplay,
+    core::CoreClientAuthMethod,
+    core::CoreClaimName,
+    core::CoreClaimType,
+    core::CoreGrantType,
+    core::CoreJweContentEncryptionAlgorithm,
+    core::CoreJweKeyManagementAlgorithm,
+    core::CoreJsonWebKey,
+    core::CoreResponseMode,
+    core::CoreResponseType,
+    core::CoreSubjectIdentifierType,
+>;
+
 type Registered =
     CoreClient<EndpointSet, EndpointNotSet, EndpointNotSet, EndpointNotSet, EndpointMaybeSet, EndpointMaybeSet>;
 
@@ -53,8 +78,6 @@ pub(super) enum Asking {
     Consent,
     /// Without that scope, which Keycloak refuses to people who lack a certain role.
     Online,
-    /// As [`Self::Offline`], but the provider must ask who this is. Another person may be at the browser after a sign-out.
-    Afresh,
 }
 
 /// A sign-in that has begun.
@@ -257,8 +280,9 @@ impl Provider {
         )
     }
 
-    /// Returns the address at which a person signs in, and what must be remembered until they return.
-    pub(super) async fn begin(&self, return_to: String, asking: Asking) -> Result<(String, Attempt)> {
+    /// Returns the address at which a person signs in, and what must be remembered until they return. If this `is_afresh`, the provider
+    /// must ask who they are, even if it has a session with the browser.
+    pub(super) async fn begin(&self, return_to: String, asking: Asking, is_afresh: bool) -> Result<(String, Attempt)> {
         let known = self
             .description
             .lock()
@@ -275,16 +299,7 @@ impl Provider {
         }
         let is_offline = offers(&description, OFFLINE) || scopes.iter().any(|scope| scope == OFFLINE);
         scopes.retain(|scope| scope != "openid" && scope != OFFLINE);
-        let prompt = match asking {
-            Asking::Afresh => Some(CoreAuthPrompt::Login),
-            Asking::Consent if is_offline => Some(CoreAuthPrompt::Consent),
-            _ => None,
-        };
-        let asking = match asking {
-            _ if !is_offline => Asking::Online,
-            Asking::Afresh => Asking::Offline,
-            asking => asking,
-        };
+        let asking = if is_offline { asking } else { Asking::Online };
         scopes.extend((asking != Asking::Online).then(|| OFFLINE.to_owned()));
         let ((challenge, verifier), client) = (PkceCodeChallenge::new_random_sha256(), self.registered(description));
         let mut request = client.authorize_url(
@@ -292,8 +307,11 @@ impl Provider {
             CsrfToken::new_random,
             Nonce::new_random,
         );
-        if let Some(prompt) = prompt {
-            request = request.add_prompt(prompt);
+        if asking == Asking::Consent {
+            request = request.add_prompt(CoreAuthPrompt::Consent);
+        }
+        if is_afresh {
+            request = request.add_prompt(CoreAuthPrompt::Login);
         }
         let scopes = scopes.into_iter().map(Scope::new);
         let (address, state, nonce) = request.add_scopes(scopes).set_pkce_challenge(challenge).url();
@@ -314,8 +332,8 @@ impl Provider {
     pub(crate) fn sign_out_address(&self) -> Option<String> {
         let known = self.description.lock();
         let endpoint = known.as_ref()?.1.additional_metadata().end_session_endpoint.clone()?;
-        let request = LogoutRequest::from(endpoint).set_client_id(ClientId::new(self.client_id.clone()));
-        let address = request.http_get_url();
+        let mut address = reqwest::Url::parse(&endpoint).ok()?;
+        address.query_pairs_mut().append_pair("client_id", &self.client_id);
         matches!(address.scheme(), "http" | "https").then(|| address.into())
     }
 
