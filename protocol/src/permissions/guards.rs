@@ -28,7 +28,7 @@ pub struct PastAccess {
     pub now: Vec<Guard>,
     /// Those among [`Self::now`] that are only above another hard link, and were so then too. They have withdrawn nobody's access.
     pub linked: Vec<Guard>,
-    /// The directories above the grants of a console's person that have changed since. The person may pass them, but a restore must
+    /// The directories that were above it then, and that the reader passes because they are above its grants. A restore must still
     /// know that they have kept others out.
     pub above_grants: Vec<Guard>,
 }

@@ -257,3 +257,28 @@ fn a_file_comes_back_private_if_a_directory_above_the_grant_was_replaced() {
     let listed = ann.may(&cluster, "ls -l /teams/a");
     assert!(listed.contains("rwx------"), "{listed}");
 }
+
+#[test]
+fn a_file_comes_back_private_only_if_it_has_left_the_private_directory_above_a_grant() {
+    let cluster = Cluster::plan().masters(1).start();
+    let (ann, _) = two_teams(&cluster);
+    for name in ["stays", "moves"] {
+        ann.may(&cluster, &format!("upload --parents - /teams/a/{name}/file"));
+    }
+    for line in [
+        "mkdir /public",
+        "admin key grant ann /public --write --history --apply",
+        "admin key grant ann /teams/a --write --history --apply",
+        "chmod -R 755 /teams",
+        "chmod 700 /teams",
+        "rm /teams/a/stays/file /teams/a/moves/file",
+        "mv /teams/a/moves /public/moves",
+    ] {
+        operate(&cluster, line);
+    }
+    for (directory, mode) in [("/teams/a/stays", "rwxr-xr-x"), ("/public/moves", "rwx------")] {
+        ann.may(&cluster, &format!("trash restore -r {directory}"));
+        let listed = ann.may(&cluster, &format!("ls -l {directory}"));
+        assert!(listed.contains(mode), "{listed}");
+    }
+}

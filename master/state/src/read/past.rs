@@ -287,10 +287,9 @@ impl Sides {
         for (ino, guard) in then.unwrap_or_else(|| unknown(&own.owner)) {
             // A mount enforces the present permissions above its grants itself, and a console lets its people pass there.
             let is_above = inodes::reach(rows, ino)? == Reach::Ancestor;
-            if is_above && trail::guard(rows, ino, &key::require(rows, &InodeKey(ino))?, None)? == guard {
-                continue;
-            }
-            match is_above && is_person {
+            let is_passed = is_above
+                && (is_person || trail::guard(rows, ino, &key::require(rows, &InodeKey(ino))?, None)? == guard);
+            match is_passed {
                 true => above_grants.push(guard),
                 false => visible.push((ino, guard)),
             }
