@@ -117,6 +117,17 @@ main(async () => {
   for (const body of ["1", "2"]) await daemon("/upload/lab/suspended/f?length=1&replace", { method: "POST", body });
   assert.equal((await daemon((await daemon("/history/lab/suspended/f")).text.match(/"(\/download[^"]*trash[^"]*)"/)[1])).text, "1");
 
+  // A private copy of a directory that was deleted permanently protects its trash, even after it has left the path.
+  execFileSync("sh", ["-ec", "mkdir copied; echo 1 >copied/f; chown bin copied/f; sync copied/f"], { cwd: `${lab}/lab` });
+  await gabion("rm", "/lab/copied/f");
+  await gabion("rm", "--now", "-r", "/lab/copied");
+  const trashed = (await daemon("/history/lab/copied/f")).text.match(/"(\/download[^"]*)"/)[1];
+  assert.equal((await daemon(trashed)).text, "1\n");
+  await put("/lab/copied/f", "1");
+  await gabion("chmod", "700", "/lab/copied");
+  await gabion("mv", "/lab/copied", "/lab/copied-2027");
+  assert.equal((await daemon(trashed)).status, 403);
+
   // A person passes a private directory above their grant, but their restore publishes nothing that it has protected.
   await put("/outer/inner/f", "secret");
   await gabion("chmod", "700", "/outer");

@@ -14,7 +14,8 @@ use super::slot::Slot;
 use super::{lookup, read};
 use crate::store::key::{
     self, AttributesKey, DentryKey, Departure, FormerPlace, Holders, Inode, InodeKey, Key as _, LastHolder, LastPlace,
-    LastState, Parent, RenamedKey, Revision, SuccessorKey, Trail, TrashKey, TrashPathKey, TrashRecord, TrashedNameKey,
+    LastState, Parent, RemovedDirectoryKey, RenamedKey, Revision, SuccessorKey, Trail, TrashKey, TrashPathKey,
+    TrashRecord, TrashedNameKey,
 };
 use crate::store::rows::{Rows, RowsError};
 use crate::store::tx::Tx;
@@ -228,7 +229,7 @@ pub(crate) fn rename(
         return Ok(());
     };
     let is_backup = !inode.is_directory() && to.as_str().strip_suffix('~') == Some(path.as_str());
-    if !is_backup && may_be_in_trash(tx, path)? {
+    if !is_backup && may_be_in_trash(tx, inode, path)? {
         succeed(tx, (directory, path), inode, &LastHolder { ino, removed: None })?;
     }
     add_former_name(inode, (directory, path), (tx.moment(), tx.client_clocks().wall_ms));
@@ -247,7 +248,7 @@ pub(crate) fn rename_in_mirror(
     wall_ms: i64,
 ) -> Result<(), RowsError> {
     if tx.is_upgraded() && !inode.is_old_version() {
-        if may_be_in_trash(tx, path)? {
+        if may_be_in_trash(tx, inode, path)? {
             succeed(tx, (directory, path), inode, &LastHolder { ino, removed: None })?;
         }
         add_former_name(inode, (directory, path), (tx.moment(), wall_ms));
@@ -398,11 +399,10 @@ pub(crate) fn paths_until(
 
 /// Records that the inode `ino` is about to be removed from `path` permanently.
 pub(crate) fn destroy(tx: &mut Tx<'_>, ino: Ino, path: &FsPath) -> Result<(), RowsError> {
-    if !may_be_in_trash(tx, path)? {
-        return Ok(());
-    }
     let inode = tx.require(&InodeKey(ino))?;
-    if let Some(directory) = directory_of(tx.rows(), &inode, path)? {
+    if may_be_in_trash(tx, &inode, path)?
+        && let Some(directory) = directory_of(tx.rows(), &inode, path)?
+    {
         let removed = Some(state_of(tx.rows(), ino, &inode)?);
         succeed(tx, (directory, path), &inode, &LastHolder { ino, removed })?;
     }
@@ -410,9 +410,25 @@ pub(crate) fn destroy(tx: &mut Tx<'_>, ino: Ino, path: &FsPath) -> Result<(), Ro
 }
 
 /// Returns whether the trash has an entry from feature level 6 with the last name of `path`, in any directory. Older entries need no
-/// successors, because only their owners may read them.
-fn may_be_in_trash(tx: &Tx<'_>, path: &FsPath) -> Result<bool, RowsError> {
-    Ok(tx.get(&TrashedNameKey::of(path))?.is_some())
+/// successors, because only their owners may read them. If `inode` is a directory, one that the trash only remembers counts too.
+fn may_be_in_trash(tx: &Tx<'_>, inode: &Inode, path: &FsPath) -> Result<bool, RowsError> {
+    Ok(tx.get(&TrashedNameKey::of(path))?.is_some()
+        || inode.is_directory() && newest_removed(tx.rows(), path)?.is_some())
+}
+
+/// Returns the row for the successors of the last directory at `path` that the trash only remembers.
+fn newest_removed(rows: &dyn Rows, path: &FsPath) -> Result<Option<SuccessorKey>, RowsError> {
+    let newest = key::scan_prefix::<RemovedDirectoryKey>(rows, &RemovedDirectoryKey::prefix(path.clone()), 1)?.pop();
+    Ok(newest.map(|(row, _)| successors_of_removed(&row)))
+}
+
+/// Returns the row for the directories that have left the path of a `removed` one. It ends with that.
+pub(crate) fn successors_of_removed(removed: &RemovedDirectoryKey) -> SuccessorKey {
+    SuccessorKey {
+        path: removed.path.clone(),
+        removed: removed.removed.0,
+        namesake: DIRECTORY_SORT,
+    }
 }
 
 /// Records that `holder` leaves `path` in `directory`, for the entries of the trash that may be its earlier states.
@@ -433,6 +449,9 @@ fn succeed(
         dropped: None,
     };
     if inode.is_directory() {
+        if let Some(row) = newest_removed(tx.rows(), path)? {
+            add_successors(tx, (&row, directory), &holders)?;
+        }
         let (path, until) = (path.clone(), u64::MAX);
         if let Some((_, entry)) = newest_entry(tx.rows(), &FormerName { path, until })? {
             attach_successor(tx, (&entry, DIRECTORY_SORT), &holders)?;
@@ -501,16 +520,20 @@ fn attach_successor(
     (entry, namesake): (&TrashRecord, u8),
     holders: &Holders,
 ) -> Result<(), RowsError> {
-    let row = successor_key(entry, namesake);
-    match tx.get(&row)? {
-        None => tx.put(&row, holders),
-        Some(mut known) if namesake == DIRECTORY_SORT => {
-            let home = entry.origin.as_ref().map_or(Ino::ROOT, |origin| origin.directory);
+    let home = entry.origin.as_ref().map_or(Ino::ROOT, |origin| origin.directory);
+    add_successors(tx, (&successor_key(entry, namesake), home), holders)
+}
+
+/// Adds `holders` to the `row` of an entry that was in the directory `home`.
+fn add_successors(tx: &mut Tx<'_>, (row, home): (&SuccessorKey, Ino), holders: &Holders) -> Result<(), RowsError> {
+    match tx.get(row)? {
+        None => tx.put(row, holders),
+        Some(mut known) if row.namesake == DIRECTORY_SORT => {
             for departure in &holders.departures {
                 known.add(tx.rows(), home, departure.clone())?;
             }
             known.dropped = known.dropped.max(holders.dropped);
-            tx.put(&row, &known);
+            tx.put(row, &known);
         }
         Some(_) => {}
     }

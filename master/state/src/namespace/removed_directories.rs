@@ -14,6 +14,7 @@ use gabion_protocol::path::FsPath;
 use gabion_protocol::permissions::{ACCESS_ACL, Guard};
 
 use crate::access::past;
+use crate::history::trail;
 use crate::migrate::empty_directories;
 use crate::migrate::levels::Added;
 use crate::store::key::{
@@ -118,10 +119,15 @@ pub(crate) fn expire(tx: &mut Tx<'_>, limit: usize) -> Result<bool, RowsError> {
             return Ok(row.deadline <= tx.now());
         }
         tx.delete(&row);
-        tx.delete(&RemovedDirectoryKey {
+        let directory = RemovedDirectoryKey {
             path: row.path,
             removed: row.removed,
-        });
+        };
+        tx.delete(&directory);
+        let successors = trail::successors_of_removed(&directory);
+        if tx.get(&successors)?.is_some() {
+            tx.delete(&successors);
+        }
     }
     tx.delete(&NextDirectoryExpiryKey);
     Ok(false)
