@@ -68,6 +68,15 @@ async function aTeamIsSetUpInOneStep(page, ann, bob) {
   for (const [send, path] of [[ann, "old/plan"], [bob, "old/new/file"], [ann, "old/new/file"], [ann, "mine"], [bob, "mine"]]) {
     assert.equal(await write(send, path), 201, path);
   }
+  await gabion("snapshot", "create", "/art/old/new@own");
+  assert.equal((await ann("/download/art/old/new/.snapshot/own/file")).text, "1");
+  await gabion("snapshot", "rm", "/art/old/new@own");
+  // A deleted file returns to its folder after that has been renamed.
+  await ann.post("/delete/art/old/new/file?itself");
+  await ann.post("/rename/art/old/new", { name: "newer" });
+  await ann.post((await ann("/history/art/old")).text.match(/"(\/restore\/art\/old\/new\/file[^"]*)"/)[1]);
+  assert.equal((await ann("/download/art/old/newer/file")).text, "1");
+  assert.equal((await ann("/files/art/old/new")).status, 404);
   // Another group reads the team's new files only on request.
   const guests = (...more) => gabion("admin", "key", "grant", "web/group:guests", "/art", "--read", "--apply", ...more);
   await guests();

@@ -10,7 +10,7 @@ use gabion_protocol::messages::master::{
 };
 use gabion_protocol::messages::{encode, encode_onto};
 use gabion_protocol::path::FsPath;
-use gabion_protocol::permissions::{ACL_ATTRIBUTES, WINDOWS_ACL, is_shown_by_mounts};
+use gabion_protocol::permissions::{ACCESS_ACL, ACL_ATTRIBUTES, WINDOWS_ACL, is_shown_by_mounts};
 
 use super::handles::own_name;
 use super::{Place, ReadError, absolute, children, inode, past, snapshot_list};
@@ -240,11 +240,19 @@ pub fn stat(rows: &dyn Rows, base: Ino, path: &FsPath, filter: &AttributeFilter)
             add_path_revisions(rows, path.names(), filter, &mut found)?;
             found
         }
-        ResolvedEntry::List { root, path } => Metadata {
-            entry: snapshot_list(rows, root, &path)?,
-            parent: Some(root),
-            ..of_inode(rows, root, false, &AttributeFilter::None)?
-        },
+        ResolvedEntry::List { root, path } => {
+            // The list has the permissions of its directory, and no other attribute.
+            let wants_all = *filter == AttributeFilter::All || filter.wants(Computed::Ordinary);
+            let acl = match wants_all || filter.names().iter().any(|name| name == ACCESS_ACL) {
+                true => AttributeFilter::Named(vec![ACCESS_ACL.to_owned()]),
+                false => AttributeFilter::None,
+            };
+            Metadata {
+                entry: snapshot_list(rows, root, &path)?,
+                parent: Some(root),
+                ..of_inode(rows, root, false, &acl)?
+            }
+        }
     })
 }
 
