@@ -127,11 +127,21 @@ fn check_account(of: &Comparison<'_>, steps: &[Step], account: &Account) -> Resu
             "restore single files, or ask an administrator",
         ))
     };
-    for (path, pair) in of
-        .pairs
-        .iter()
-        .filter(|(path, _)| changed.contains(*path) && of.target.holds(path))
-    {
+    for (path, pair) in of.pairs.iter().filter(|(path, _)| changed.contains(*path)) {
+        // A directory whose permissions are unknown comes back private to the owner of what is in it.
+        if let (Some(old), None) = (&pair.old, &pair.present)
+            && old.origin == Origin::Unknown
+            && !Permissions::of(&old.found).allows(account, READ | SEARCH)
+        {
+            let message = format!(
+                "the folder {path} has been moved or deleted, and only the owner of its files can create it again"
+            );
+            let help = "look in the history of the folder under its new name";
+            return Err(Error::refused(ErrorCode::WrongRole, message, help));
+        }
+        if !of.target.holds(path) {
+            continue;
+        }
         let old = pair.old.as_ref().filter(|old| old.origin != Origin::Unknown);
         let sides = old.map(|old| &old.found).into_iter().chain(pair.kept());
         let allows = |found: &Metadata| {

@@ -5,10 +5,10 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use gabion_client::procedures::Control;
 use gabion_client::procedures::restore::{self, Act, Choice, Removals, Restore, Step};
 use gabion_client::terminal::text::count;
-use gabion_client::{FsPath, TrashRef};
+use gabion_client::{FsPath, Ino, TrashRef};
 
 use super::{Files, Source, is_regular, present_path};
-use crate::problem::{Problem, Result};
+use crate::problem::{Problem, Result, if_present};
 
 /// The most changes that a preview names.
 const SHOWN_MAX: usize = 200;
@@ -81,6 +81,22 @@ impl Files {
         Ok(Ok(target))
     }
 
+    /// Returns the path of the entry `ino` of the trash in its folder, if that folder still exists somewhere.
+    async fn in_moved_folder(&self, ino: Ino) -> Result<Option<FsPath>> {
+        let removed = self.client.trash_entry(&TrashRef::Ino(ino)).await?;
+        let (Some(origin), Some(name)) = (&removed.origin, removed.path.name()) else {
+            return Ok(None);
+        };
+        let Some(folder) = if_present(self.at(origin.directory).quota(&FsPath::root()).await)? else {
+            return Ok(None);
+        };
+        let place = self.find(&folder.path.join(name)?).await?;
+        let is_there = place
+            .parent()
+            .is_ok_and(|(parent, _)| parent.entry.ino == origin.directory);
+        Ok(is_there.then_some(place.path))
+    }
+
     async fn plan(&self, path: &FsPath, source: Source, to: Option<FsPath>) -> Result<Restore> {
         let (old, (present, snapshot), path) = (self.find(path).await?, present_path(path), path.clone());
         let target = self.find(to.as_ref().unwrap_or(&present)).await?;
@@ -109,6 +125,12 @@ impl Files {
                 return Err(Problem::changed(&target.path));
             }
         }
+        let to = match (to, source) {
+            (None, Source::Trash(ino)) if target.parent().is_err() && !state.entry.is_directory() => {
+                self.in_moved_folder(ino).await?
+            }
+            (to, _) => to,
+        };
         let source = match (source, snapshot) {
             (Source::Present, Some(name)) => restore::Source::Snapshot {
                 path,

@@ -5,8 +5,9 @@ use maud::{Html, html};
 const ROWS_MAX: usize = 200;
 const COLUMNS_MAX: usize = 50;
 
-/// Returns the first rows of `text`, and whether they are all. `is_cut` says that the text may end within a row.
-fn rows(text: &str, is_cut: bool) -> (Vec<csv::StringRecord>, bool) {
+/// Returns the first rows of `text` and whether they are all, unless it begins with a single cell. `is_cut` says that the text may end
+/// within a row.
+fn rows(text: &str, is_cut: bool) -> Option<(Vec<csv::StringRecord>, bool)> {
     let read = |delimiter| {
         let mut reader = csv::ReaderBuilder::new();
         let reader = reader.delimiter(delimiter).has_headers(false).flexible(true);
@@ -14,18 +15,22 @@ fn rows(text: &str, is_cut: bool) -> (Vec<csv::StringRecord>, bool) {
     };
     // Spreadsheets separate with a semicolon wherever the comma is the decimal sign.
     let columns = |delimiter: &u8| read(*delimiter).take(ROWS_MAX).take_while(|row| row.len() > 1).count();
-    let delimiter = b",;\t".iter().copied().max_by_key(columns).unwrap_or(b',');
+    let delimiter = b",;\t"
+        .iter()
+        .copied()
+        .max_by_key(columns)
+        .filter(|best| columns(best) > 0)?;
     let mut rows = Vec::from_iter(read(delimiter).take(ROWS_MAX + 1));
     let is_cut = is_cut || rows.len() > ROWS_MAX;
     rows.truncate(rows.len().saturating_sub(is_cut.into()));
     let is_whole = !is_cut && rows.iter().all(|row| row.len() <= COLUMNS_MAX);
-    (rows, is_whole)
+    Some((rows, is_whole))
 }
 
 /// Returns the table for the file `name`, if it is one.
 pub(super) fn preview(name: &str, text: &str, is_cut: bool) -> Option<Html> {
     let extension = name.rsplit_once('.')?.1.to_ascii_lowercase();
-    let (rows, is_whole) = matches!(extension.as_str(), "csv" | "tsv").then(|| rows(text, is_cut))?;
+    let (rows, is_whole) = matches!(extension.as_str(), "csv" | "tsv").then(|| rows(text, is_cut))??;
     let (head, body) = rows.split_first()?;
     Some(html! {
         div.preview.cells tabindex="0" role="region" aria-label="Content" {
@@ -50,11 +55,11 @@ mod tests {
             "a\tb\r1,5\tx\r",
             "\"a\";\"b\"\n\"1,5\";\"x\"\n",
         ] {
-            let (rows, is_whole) = rows(text, false);
+            let (rows, is_whole) = rows(text, false).unwrap();
             assert!(is_whole && rows == [vec!["a", "b"], vec!["1,5", "x"]], "{text:?}");
         }
-        assert_eq!(rows("price\n1,5\n", false).0[1], vec!["1,5"]);
-        let (cut, is_whole) = rows("a,b\n1,2\n3,4", true);
+        assert_eq!(rows("price\n1,5\n", false), None);
+        let (cut, is_whole) = rows("a,b\n1,2\n3,4", true).unwrap();
         assert_eq!((cut.len(), is_whole), (2, false));
     }
 }
