@@ -77,6 +77,13 @@ async function aTeamIsSetUpInOneStep(page, ann, bob) {
   await ann.post((await ann("/history/art/old")).text.match(/"(\/restore\/art\/old\/new\/file[^"]*)"/)[1]);
   assert.equal((await ann("/download/art/old/newer/file")).text, "1");
   assert.equal((await ann("/files/art/old/new")).status, 404);
+  // Not even the owner gets a private folder under the old name, which the team could neither open nor delete.
+  await bob.post("/folder/art/old/newer", { name: "inner" });
+  await bob.post("/delete/art/old/newer/inner?itself");
+  await ann.post("/rename/art/old/newer", { name: "newest" });
+  const refused = await bob.post((await bob("/history/art/old")).text.match(/"(\/restore\/art\/old\/newer\/inner[^"]*)"/)[1]);
+  assert.match(refused.text, /has been moved or deleted, so create it again first/);
+  assert.equal((await bob("/files/art/old/newer")).status, 404);
   // Another group reads the team's new files only on request.
   const guests = (...more) => gabion("admin", "key", "grant", "web/group:guests", "/art", "--read", "--apply", ...more);
   await guests();

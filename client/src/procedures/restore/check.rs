@@ -128,16 +128,26 @@ fn check_account(of: &Comparison<'_>, steps: &[Step], account: &Account) -> Resu
         ))
     };
     for (path, pair) in of.pairs.iter().filter(|(path, _)| changed.contains(*path)) {
-        // A directory whose permissions are unknown comes back private to the owner of what is in it.
+        // A directory whose permissions are unknown comes back private to the owner of what is in it. That would lock out a team.
+        let is_shared = || {
+            let nearest = above(path).find_map(|above| of.pairs.get(&above)?.present.as_ref());
+            nearest
+                .map_or_else(|| of.root.clone(), Permissions::of)
+                .default_acl
+                .is_some()
+        };
         if let (Some(old), None) = (&pair.old, &pair.present)
             && old.origin == Origin::Unknown
-            && !Permissions::of(&old.found).allows(account, READ | SEARCH)
+            && (is_shared() || !Permissions::of(&old.found).allows(account, READ | SEARCH))
         {
             let message = format!(
-                "the folder {path} has been moved or deleted, and only the owner of its files can create it again"
+                "the folder {path} has been moved or deleted, so create it again first, or restore from its new place"
             );
-            let help = "look in the history of the folder under its new name";
-            return Err(Error::refused(ErrorCode::WrongRole, message, help));
+            return Err(Error::refused(
+                ErrorCode::WrongRole,
+                message,
+                "its former permissions are not known",
+            ));
         }
         if !of.target.holds(path) {
             continue;

@@ -99,7 +99,7 @@ impl Files {
 
     async fn plan(&self, path: &FsPath, source: Source, to: Option<FsPath>) -> Result<Restore> {
         let (old, (present, snapshot), path) = (self.find(path).await?, present_path(path), path.clone());
-        let target = self.find(to.as_ref().unwrap_or(&present)).await?;
+        let mut target = self.find(to.as_ref().unwrap_or(&present)).await?;
         let options = restore::Options::default().parents(true).permissions(Choice::KeepOwner);
         let options = options.account(self.user.as_ref().map(|user| user.account.clone()));
         if source == Source::LastRemoval {
@@ -131,6 +131,9 @@ impl Files {
             }
             (to, _) => to,
         };
+        if let Some(to) = to.as_ref().filter(|to| **to != target.path) {
+            target = self.find(to).await?;
+        }
         let source = match (source, snapshot) {
             (Source::Present, Some(name)) => restore::Source::Snapshot {
                 path,
