@@ -222,6 +222,25 @@ async fn set_policy(tree: &Tree, bucket: &str, method: &str, policy: &str) {
     .await;
 }
 
+async fn put_policy(tree: &Tree, Access { name, bucket, .. }: &Access) {
+    let statement = json!({
+        "Effect": "Allow", "Principal": { "AWS": format!("arn:aws:iam:::user/{name}") },
+        "Action": "s3:ListBucket", "Resource": format!("arn:aws:s3:::{bucket}"),
+    });
+    let policy = json!({ "Version": "2012-10-17", "Statement": [statement] });
+    set_policy(tree, bucket, "PUT", &policy.to_string()).await;
+}
+
+/// Repeats the last change of the tree's policy. The manual asks for that after a failback, if the change was never mirrored.
+pub(super) async fn confirm_policy(tree: &Tree) {
+    let is_policy = |access: &&Access| access.kind == Kind::Policy && access.bucket == BUCKET;
+    match tree.accesses.iter().rfind(is_policy) {
+        Some(access) if access.has_ended => set_policy(tree, BUCKET, "DELETE", "").await,
+        Some(access) => put_policy(tree, access).await,
+        None => {}
+    }
+}
+
 /// Gives a new person access to `bucket`, checks that it works, and returns its index. For a link, everybody must be able to read and
 /// write the `file`.
 pub(super) async fn give(tree: &mut Tree, kind: Kind, bucket: &str, file: &str) -> usize {
@@ -260,12 +279,7 @@ pub(super) async fn give(tree: &mut Tree, kind: Kind, bucket: &str, file: &str) 
         Kind::ImportedKey | Kind::ImportedOwner => import(tree).await,
         Kind::Policy => {
             assert!(gateway.manage_keys(&["add", name, "--policy-only"]).await);
-            let statement = json!({
-                "Effect": "Allow", "Principal": { "AWS": format!("arn:aws:iam:::user/{name}") },
-                "Action": "s3:ListBucket", "Resource": format!("arn:aws:s3:::{bucket}"),
-            });
-            let policy = json!({ "Version": "2012-10-17", "Statement": [statement] });
-            set_policy(tree, bucket, "PUT", &policy.to_string()).await;
+            put_policy(tree, &access).await;
         }
     }
     if matches!(kind, Kind::S3Key | Kind::Owner) || kind.is_imported() {

@@ -253,6 +253,7 @@ impl Link {
         }
         tree.verify("fail back").await;
         accesses::verify(tree, &tree.accesses, "fail back", None).await;
+        Box::pin(accesses::confirm_policy(tree)).await;
         self.compare_versions(tree).await;
         let snapshots = must(async || self.ends().await?.0.diverged_snapshots().await).await;
         let kept = match snapshots.iter().find(|name| !saved.contains(name)) {
