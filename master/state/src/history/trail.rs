@@ -413,7 +413,7 @@ pub(crate) fn destroy(tx: &mut Tx<'_>, ino: Ino, path: &FsPath) -> Result<(), Ro
 /// successors, because only their owners may read them. If `inode` is a directory, one that the trash only remembers counts too.
 fn may_be_in_trash(tx: &Tx<'_>, inode: &Inode, path: &FsPath) -> Result<bool, RowsError> {
     Ok(tx.get(&TrashedNameKey::of(path))?.is_some()
-        || inode.is_directory() && newest_removed(tx.rows(), path)?.is_some())
+        || tx.is_upgraded() && inode.is_directory() && newest_removed(tx.rows(), path)?.is_some())
 }
 
 /// Returns the row for the successors of the last directory at `path` that the trash only remembers.

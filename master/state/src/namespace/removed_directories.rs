@@ -45,8 +45,10 @@ pub(super) fn remember(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, inode: &Inode) 
         attributes: tx.get(&AttributesKey(ino))?.unwrap_or_default().without_s3(),
         removed_ms: tx.client_clocks().wall_ms,
         created_ms: inode.modified_ms,
-        ino,
-        parent: inode.place().map(|(parent, _)| parent),
+        inodes: inode
+            .place()
+            .filter(|_| tx.is_upgraded())
+            .map(|(parent, _)| (ino, parent)),
     };
     tx.put(&row, &directory);
     let deadline = tx.now().plus(keep_ms);
@@ -88,14 +90,15 @@ pub(crate) fn above(rows: &dyn Rows, path: &FsPath) -> Result<BTreeMap<Ino, Last
     for path in std::iter::successors(Some(path.clone()), |path| Some(path.parent_and_name()?.0)).skip(1) {
         let prefix = RemovedDirectoryKey::prefix(path.clone());
         for (_, mut removed) in key::scan_prefix::<RemovedDirectoryKey>(rows, &prefix, LIST_PAGE_MAX)? {
+            let Some((ino, parent)) = removed.inodes else { continue };
             let guard = Guard {
                 mode: removed.mode,
                 acl: removed.attributes.extended.remove(ACCESS_ACL),
                 owner: removed.attributes.owner,
                 group: removed.attributes.group,
             };
-            let place = removed.parent.zip(path.name().map(str::to_owned));
-            states.insert(removed.ino, LastState { guard, place });
+            let place = path.name().map(|name| (parent, name.to_owned()));
+            states.insert(ino, LastState { guard, place });
         }
     }
     Ok(states)

@@ -93,6 +93,7 @@ macro_rules! value {
     (Compaction) => {};
     (KeptOpen) => {};
     (TrashRecord) => {};
+    (RemovedDirectory) => {};
     (TreeCopy) => {};
     (Holders) => {};
     (Mirror) => {};

@@ -110,10 +110,24 @@ pub struct RemovedDirectory {
     pub removed_ms: i64,
     /// The time of its creation, or the modification time that a program has set since. Its entries do not change this.
     pub created_ms: i64,
-    /// Its inode.
-    pub ino: Ino,
-    /// The directory that it was in, if that is known.
-    pub parent: Option<Ino>,
+    /// Its inode and that of its parent. Only feature level 6 records them, as version 2 of the value.
+    #[serde(skip)]
+    pub inodes: Option<(Ino, Ino)>,
+}
+
+impl Value for RemovedDirectory {
+    const VERSION: u8 = 2;
+
+    fn encode(&self) -> Vec<u8> {
+        encode_extended(self, self.inodes)
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, String> {
+        decode_extended(bytes, |removed, inodes| Self {
+            inodes: Some(inodes),
+            ..removed
+        })
+    }
 }
 
 /// The state time at which the first [`RemovedDirectory`] expires. The row exists as long as one of those does.
