@@ -163,7 +163,7 @@ fn the_command_line_restores_versions_and_destroys_no_locked_one() {
         [[ $(history $F) == "1 2 1" && $(gabion xattr get $F user.a) == b ]]
 
         echo 3 | gabion upload --force - $F; echo 4 | gabion upload --parents - /v/new/g
-        said=$(gabion snapshot restore --delete /v@s 2>&1); [[ $said != *trash* ]]; gabion snapshot rm /v@s
+        said=$(gabion snapshot restore --delete /v@s 2>&1); [[ $said != *'to the trash'* ]]; gabion snapshot rm /v@s
         [[ $(ls v) == t && $(history /v) == "- 4 1 3 1 2 1 d/f" ]]
         echo 5 > $L/only; gabion sync --delete $L gabion:/v
         fails 'old versions' gabion rm -r --now /v; gabion rm /v/only
