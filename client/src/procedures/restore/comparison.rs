@@ -12,6 +12,7 @@ use gabion_protocol::text::printable;
 use super::Options;
 use super::archives::Archive;
 use super::lost_versions::Lost;
+pub(super) use super::removals::above;
 use super::rewritten::Rewritten;
 use crate::api::objects::DIRECTORY_MARKER;
 use crate::base::error::{Context as _, unpack};
@@ -232,16 +233,6 @@ pub(super) fn filter() -> AttributeFilter {
         &[Ordinary, PastAccess, Posix, Revision, Settings, Symlinks, Versions],
         [VERSION_LOSS, VERSION_ORIGINAL],
     )
-}
-
-/// Returns the directories above `path` from the nearest one up, without the root.
-pub(super) fn above(path: &FsPath) -> impl Iterator<Item = FsPath> + use<> {
-    let parent = |path: &FsPath| {
-        path.parent_and_name()
-            .map(|(above, _)| above)
-            .filter(|above| !above.is_root())
-    };
-    std::iter::successors(parent(path), parent)
 }
 
 /// Returns `path`, which begins with `from`, with `to` in place of that beginning.

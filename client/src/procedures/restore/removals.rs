@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_protocol::messages::master::{TrashCause, TrashOrigin};
 
-use super::comparison::above;
 use crate::{FsPath, Ino, TrashEntry, TrashRef};
 
 /// The longest pause within one operation. A file server or a gateway is the same process for weeks.
@@ -13,6 +12,16 @@ pub(super) const PAUSE_MS: i64 = 60_000;
 
 /// An entry of the trash, and how the masters find it. A lost version has this form too, with its own inode.
 pub(super) type Removal = (TrashEntry, TrashRef);
+
+/// Returns the directories above `path` from the nearest one up, without the root.
+pub(super) fn above(path: &FsPath) -> impl Iterator<Item = FsPath> + use<> {
+    let parent = |path: &FsPath| {
+        path.parent_and_name()
+            .map(|(above, _)| above)
+            .filter(|above| !above.is_root())
+    };
+    std::iter::successors(parent(path), parent)
+}
 
 pub(super) fn by_number(entry: TrashEntry) -> Removal {
     let reference = TrashRef::Ino(entry.id.ino);

@@ -21,6 +21,7 @@
 //! | `uses` | when keys were last used |
 //! | [`requests`] | the table with the rule for every command and query |
 //! | [`paths`], `inodes` | the checks of paths and of inode numbers |
+//! | `need` | the right that a request needs on a path |
 //! | `past` | the right to read the history of a directory |
 //! | `protection` | what a key needs to destroy snapshots, versions and the trash |
 //! | [`room`] | how much of a shared table a key may fill |
@@ -41,6 +42,7 @@ pub(super) mod holdings;
 pub(super) mod inodes;
 pub mod keys;
 pub(crate) mod lost_grants;
+mod need;
 pub mod owners;
 pub(super) mod past;
 pub mod paths;

@@ -13,7 +13,7 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::StoredS3Key;
 use gabion_protocol::path::FsPath;
 
-use super::paths::Need;
+use super::need::Need;
 use crate::migrate::s3_keys::KeyFiles;
 use crate::store::key::{self, Key as _, KeyOnly, S3KeyKey, S3KeyNameKey, S3PathKey, S3RootKey};
 use crate::store::reply::Refusal;
